@@ -13,11 +13,11 @@ import { readKind } from '../applications/logged-kind.ts'
 import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
-import { findAwaitedFaulty, standingOf } from '../status/logged-standing.ts'
+import { findAwaitedFaulty, findWaitingMigration, standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
 import { findFailure, isGone, isSwitching, nameIn, nameOf } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
-import type { LoggedUpgrade, Status } from '../status/status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import { originOf, readServiceEvidence } from '../status/status-evidence.ts'
 import { peerArgument } from './peer-remedies.ts'
 import { foreseeUndo, isUnopposed, offerEarlierRelease, stepToReturn } from './rollback-choice.ts'
@@ -294,14 +294,32 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
+/** A release without `migrateOnce` builds on the run of an earlier one, so it cannot pass the hosts for which that run waits (L50). */
+function listStepsToUnblockRun(status: Known, upgrade: LoggedUpgrade, stranded: readonly PeerStatus[]): RemedyStep[] {
+  const { object } = upgrade.classes[0]!
+  const earlier = status.log.filter(
+    ({ classes, version }) => classes[0]?.object === object && version < upgrade.version
+  )
+  const waiting = earlier.findLast(({ standing, release }) => standing === 'on trial' && release?.lagging !== undefined)
+  const { preceding, peers = [] } = waiting?.release?.lagging ?? {}
+  const awaited = stranded.filter(({ peer }) => peers.includes(peer))
+  if (awaited.length === 0) return []
+  const repair = `fix why ${formatSome(awaited.map(nameOf))} failed to install version ${preceding}`
+  return [
+    step(repair, null),
+    step(`retry it, because version ${waiting!.version} waits for that`, upstart`retry ${preceding!}`)
+  ]
+}
+
 /**
  * Returns the steps that deploy the next release. A host that has failed to install a good release is no reason to abort that one
  * (C61), but the next `migrateOnce` would wait for the host forever (L50).
  */
 function listStepsToDeploy(status: Known, upgrade: LoggedUpgrade, text: string, flags: string[] = []): RemedyStep[] {
   const { object } = upgrade.classes[0]!
-  const stranded = usesMigrateOnce(status, object) ? listStranded(status, object) : []
-  if (stranded.length === 0) return [stepToDeploy(status, upgrade, text, flags)]
+  const stranded = listStranded(status, object)
+  if (stranded.length === 0 || !usesMigrateOnce(status, object))
+    return [...listStepsToUnblockRun(status, upgrade, stranded), stepToDeploy(status, upgrade, text, flags)]
   const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
   const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
   const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
@@ -313,6 +331,8 @@ function listStepsToDeploy(status: Known, upgrade: LoggedUpgrade, text: string, 
 export function passStranded(status: Known, waiting: LoggedUpgrade | undefined): Remedy {
   if (waiting === undefined) return []
   const { object } = waiting.classes[0]!
+  // The abort would drop the migration, because the next release would not repeat it.
+  if (!usesMigrateOnce(status, object)) return []
   const stranded = listStranded(status, object)
   const { preceding = 0, peers = [] } = waiting.release?.lagging ?? {}
   if (standingOf(status, preceding) !== 'good' || !stranded.some(({ peer }) => peers.includes(peer))) return []
@@ -426,8 +446,9 @@ export function leaveVersion(status: Known, version: number, when: string | null
   if (last !== faulty) {
     if (findAwaitedFaulty(status, last) !== undefined) return [signAsCorrection(status, last, when)]
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
-    if (isWaitingFor(status, last, version))
-      return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
+    const waiting = findWaitingMigration(status, last)
+    if (waiting !== undefined && isWaitingFor(status, waiting, version))
+      return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, waiting.version)]
     // A rollback to this version has the same code, so it repairs nothing.
     if (originOf(status, last.version) === originOf(status, version))
       return [

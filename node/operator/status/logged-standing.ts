@@ -35,6 +35,18 @@ export function withStuckMigrations(status: Status): Status {
   return { ...status, log: status.log.map((one) => (isStuck(one) ? { ...one, ...judgeByStatus(status, one) } : one)) }
 }
 
+/**
+ * Returns the release whose `migrateOnce` waits for hosts, and keeps this release from starting. That is the release itself, or the one
+ * on whose schema it builds (L50).
+ */
+export function findWaitingMigration(status: Observed, upgrade: LoggedUpgrade): LoggedUpgrade | undefined {
+  if (upgrade.release?.lagging !== undefined) return upgrade
+  if (upgrade.application !== 'release' || upgrade.migrateOnce !== undefined) return undefined
+  const service = readServiceEvidence(status, upgrade.classes[0]!.object)
+  const awaited = findAwaited(service, findVersion(service, upgrade.version)!)
+  return awaited && findWaitingMigration(status, findLogged(status, awaited.version)!)
+}
+
 /** Returns the faulty release for which a later one waits, because that one was not signed as its correction (L50). */
 export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): number | undefined {
   // A peer that reports no standing does not wait for a faulty release.

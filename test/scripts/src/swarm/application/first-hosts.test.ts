@@ -95,6 +95,15 @@ describe('the first host of a simulated release', function () {
     assert.deepEqual(served(), [3, 3, 3])
   })
 
+  it('L50: no advice drops a waiting migration, or waits for a release that builds on it @long', async () => {
+    await strand()
+    await deploy({ schedule: 'default', ...MIGRATING }, 20_000)
+    await deploy({ schedule: 'default' }, 45_000)
+    const steps = site.status().fleetProblems!.flatMap(({ remedy }) => remedy!.flatMap((one) => one.steps))
+    const advised = new Set(steps.flatMap(({ command }) => command?.argv.slice(1, 3).join(' ') ?? []))
+    assert.deepEqual([...advised].sort(), ['hasten 3', 'retry 2', 'wait 2'])
+  })
+
   it('L50: waits for that host without the flag, until the operator signs it again as advised @long', async () => {
     await strand()
     await deploy({ schedule: 'default', ...MIGRATING }, 45_000)
