@@ -204,6 +204,7 @@ class Stories {
     if (turn % 7 === 0) this.#skippedLargeRelease()
     if (turn % 11 === 0) this.#strandedHost()
     if (turn % 6 === 1) this.#missingSecrets()
+    if (turn % 8 === 2) this.#visitedCanary()
   }
 
   /** A host without a sandbox compares a migration that loses data, or runs out of time. It may be interrupted meanwhile. */
@@ -323,7 +324,25 @@ class Stories {
     this.#add({ what: 'deploy', schedule: 'default', migrateOnce: MIGRATION }, 2 * LONG_MS, 'proven')
     this.#add({ what: 'trouble', kind: 'broken', host, lastsMs: 60_000 }, 0)
     this.#add({ what: 'on', host }, 70_000)
+    if (this.#random.chance(0.4)) this.#dropMigration()
     this.#add({ what: 'correct', fixingMs: 0 })
+  }
+
+  /** A release without a migration builds on one whose migration is still waiting. */
+  #dropMigration(): void {
+    this.#add({ what: 'deploy', schedule: 'default', migrateOnce: MIGRATION }, 20_000)
+    this.#add({ what: 'deploy', schedule: 'default' }, 20_000)
+    if (this.#random.chance(0.7)) this.#add({ what: 'abort', back: 0 }, 20_000)
+  }
+
+  /** A visitor requests a URL that fails in every release, while a release is on its canary. */
+  #visitedCanary(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const host = random.pick(['all', 'all', 'all', 'reporter'] as const)
+    this.#add({ what: 'all-on' }, 20_000)
+    this.#add({ what: 'deploy', schedule: 'default' }, 90_000, 'served')
+    this.#add({ what: 'trouble', kind: 'visitor', host, lastsMs: random.pick([20_000, 60_000]) }, 2 * LONG_MS)
   }
 
   /** A new or restored host gets its secrets only after a release has arrived, and must then catch up by itself. */

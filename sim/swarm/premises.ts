@@ -25,6 +25,7 @@ export const PREMISES = {
     'law 2: the reporter of a halt has moved on',
     'law 2: a canary has crashed twice, more than a minute apart',
     'law 2: a peer receives a halted release',
+    'law 2: a made-up URL fails on a canary and on an older host',
     'law 3: a new host starts while a release is current',
     'law 3: a new host starts a good release that has failed elsewhere',
     'law 4: a host takes the current release although it has a newer one',

@@ -82,6 +82,8 @@ export interface ShippedRelease extends ReleasePlan {
   wasTroubled?: true
   /** Whether such a trouble was anything but a total outage, so that it may look like a fault of the code. */
   hasUnclearTrouble?: true
+  /** Whether made-up URLs have failed that no older host could confirm, so that an alarm may wait for them until a retry (SPEC S62). */
+  hasUnconfirmedRoutes?: true
   /** Whether a trouble struck before it had proven itself, so that the peers may blame it. */
   isSuspect?: true
   /** The hosts that have rehearsed or started it. */

@@ -106,9 +106,24 @@ export class Clients {
     }
     const served = [...USUAL, ...pages, ...(fault === 'route' ? DILUTING : [])]
     const hopeless = [...(has('visitor') ? VISITS : []), ...(has('scanner') ? INVENTED : [])]
+    if (hopeless.length > 0) this.#noteWitness(machine, release)
     return [
       ...served.map((route, at) => [route, fails(route, at)] as const),
       ...hopeless.map((route) => [route, true] as const)
     ]
+  }
+
+  /** Only an older host can show that a failing route is not a new, broken one. A scanner's routes are too many to be listed. */
+  #noteWitness(machine: Machine, release: ShippedRelease): void {
+    const { running, told, journal } = this.#seen
+    const hasOnlyVisitor = (host: Machine): boolean =>
+      this.#troubles.find('visitor', host) !== undefined && this.#troubles.find('scanner', host) === undefined
+    const isWitness = (host: Machine): boolean => {
+      const version = host.host.servedVersion(OBJECT)
+      return version < release.version && told[machine.index]!.seesServing(host, version) && hasOnlyVisitor(host)
+    }
+    const isConfirmed = hasOnlyVisitor(machine) && running.some(isWitness)
+    if (!isConfirmed) release.hasUnconfirmedRoutes = true
+    else if (!release.wasCleared) journal.meet('law 2: a made-up URL fails on a canary and on an older host')
   }
 }

@@ -106,7 +106,7 @@ function expectNoHalt(seen: Observations, machine: Machine, release: ShippedRele
   const hasFailedMost = [...release.requests.values()].some(({ successes, failures }) => failures >= successes)
   const mayNeverHaveWorked = release.wasCleared && hasFailedMost && !told.answered.has(release)
   const hasRecovered = [...release.triedBy].every((host) => told.seesRecovered(host, release))
-  if (hasRecovered && isServed && !mayNeverHaveWorked)
+  if (hasRecovered && isServed && !mayNeverHaveWorked && !release.hasUnconfirmedRoutes)
     return { law: 2, allowed: NOT_FAULTY, because: 'it works on every host that has tried it' }
   if (release.fault !== undefined || release.wasTroubled) return undefined
   return { law: 9, allowed: NOT_FAULTY, because: 'it has never failed' }

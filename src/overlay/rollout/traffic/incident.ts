@@ -8,7 +8,8 @@ import { addSamples, type CallSample, NO_CALLS } from '../../protocol/call-sampl
 import type { RouteCalls } from '../../protocol/route-window.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { addFailedRoutes, fadeRoutes, findOpenRoute, haveRecovered } from './failed-routes.ts'
-import { NO_ROUTES } from './route-table.ts'
+import { countSuccesses, indexRoutes, NO_ROUTES } from './route-table.ts'
+import { failsOnOlderVersion, type RouteCircumstances } from './route-watch.ts'
 import { figuresIn, restartRecent, type TrafficHistory } from './traffic-history.ts'
 
 const NO_CALM = { ...NO_CALLS, ms: 0 }
@@ -64,6 +65,19 @@ export function followRoutes(
   // The routes fail intermittently, so the error rate decides when the alarm ends.
   if (!isFailing && !isPublished) return plain
   return { ...plain, failedRoutes, incident: { state: 'uncertain', figures: isFailing ? measured : figures, calm } }
+}
+
+/**
+ * Stops waiting for the routes that have never worked on this host and fail on an older version too. A visitor has probably made them
+ * up, so they would hold the roll-out back forever. Returns the same history if there are none.
+ */
+export function excuseRoutes(history: TrafficHistory, circumstances: RouteCircumstances): TrafficHistory {
+  const { failedRoutes: known = [], routeTable = NO_ROUTES } = history
+  const shared = known.filter(({ route }) => failsOnOlderVersion(route, circumstances))
+  if (shared.length === 0) return history
+  const index = indexRoutes(routeTable)
+  const excused = shared.filter(({ route }) => countSuccesses(index.get(route)) === 0)
+  return excused.length === 0 ? history : { ...history, failedRoutes: known.filter((one) => !excused.includes(one)) }
 }
 
 /** Whether the error rate is normal, and the alarm stays open only because some routes have not worked again. */

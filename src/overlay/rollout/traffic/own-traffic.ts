@@ -47,7 +47,14 @@ import { type AlarmWindow, ageAlarm, beginAlarm, markBrief } from './brief-failu
 import { addResponses, describeJump } from './client-errors.ts'
 import { expireRoutes, findOpenRoute, hadWorked } from './failed-routes.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
-import { awaitsOnlyRoutes, dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
+import {
+  awaitsOnlyRoutes,
+  dismissFailures,
+  dismissRoutes,
+  excuseRoutes,
+  followRoutes,
+  showsFailures
+} from './incident.ts'
 import { askOlderHosts, listUncheckedWords, tellCanaries, toFindings } from './route-findings.ts'
 import { maskRoute, RouteIds, revealsMore } from './route-names.ts'
 import { addWords, countRoutes, inheritRoutes, NO_ROUTES } from './route-table.ts'
@@ -570,7 +577,18 @@ export class ObjectTraffic {
 
   /** Publishes the figures if that is due. Returns the time of the next run. */
   tick(now: number): number {
+    this.#excuseRoutes(now)
     return Math.min(this.#reviewFigures(now), this.#reviewRoutes(now))
+  }
+
+  #excuseRoutes(now: number): void {
+    if (this.#history.incident === undefined) return
+    const history = excuseRoutes(this.#history, this.#readCircumstances())
+    if (history === this.#history) return
+    this.#history = history
+    this.#dueAt = now
+    // After a restart, the older host may no longer confirm that the published route fails there.
+    if (this.#published?.route !== undefined) this.#persist(now)
   }
 
   #reviewFigures(now: number): number {
