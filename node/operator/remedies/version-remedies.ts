@@ -300,14 +300,19 @@ function listStepsToUnblockRun(status: Known, upgrade: LoggedUpgrade, stranded: 
   const earlier = status.log.filter(
     ({ classes, version }) => classes[0]?.object === object && version < upgrade.version
   )
-  const waiting = earlier.findLast(({ standing, release }) => standing === 'on trial' && release?.lagging !== undefined)
+  const waiting = earlier
+    .filter(({ standing }) => standing === 'on trial')
+    .findLast(({ release }) => standingOf(status, release?.lagging?.preceding ?? 0) === 'good')
   const { preceding, peers = [] } = waiting?.release?.lagging ?? {}
   const awaited = stranded.filter(({ peer }) => peers.includes(peer))
   if (awaited.length === 0) return []
   const repair = `fix why ${formatSome(awaited.map(nameOf))} failed to install version ${preceding}`
   return [
     step(repair, null),
-    step(`retry it, because version ${waiting!.version} waits for that`, upstart`retry ${preceding!}`)
+    step(
+      `retry version ${preceding}, because the migration of version ${waiting!.version} waits for it`,
+      upstart`retry ${preceding!}`
+    )
   ]
 }
 

@@ -72,13 +72,11 @@ function isBroken(table: RouteTable, one: CountedRoute, { at, limits, isCleared 
 }
 
 /** Whether the route also fails on a neighbour with an older version. A neighbour that reports a broken route itself is ignored. */
-export function failsOnOlderVersion(route: string, { older, ids }: RouteCircumstances): boolean {
+function isShared({ route, streak }: CountedRoute, { older, at, ids }: RouteCircumstances): boolean {
+  if (hasPassed(OUTAGE_MS, streak!.lastAt, at)) return false
   const witnesses = older.filter(({ broken }) => broken === undefined)
   return witnesses.some(({ failingIds, failing }) => ids.covers(failingIds ?? ids.fromLegacy(failing), route))
 }
-
-const isShared = ({ route, streak }: CountedRoute, circumstances: RouteCircumstances): boolean =>
-  !hasPassed(OUTAGE_MS, streak!.lastAt, circumstances.at) && failsOnOlderVersion(route, circumstances)
 
 /** Lists the routes about which a canary asks the hosts on older versions. */
 export function listRefused({ routes, waived = [] }: RouteTable, circumstances: RouteCircumstances): CountedRoute[] {
