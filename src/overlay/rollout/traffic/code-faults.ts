@@ -178,9 +178,11 @@ export class CodeFaults {
     return sum
   }
 
-  /** Whether this peer ran the object before it received the version. A later host cannot know which calls have always failed. */
+  /** Whether this peer counted calls before it received the version. Otherwise it cannot know which calls have always failed. */
   #wasWatching({ object, release }: Suspect): boolean {
-    return release.version > (this.#unwatched.get(object) ?? release.version)
+    // A peer that only calls the object has counted those calls since its first object began to run.
+    const unwatched = this.#unwatched.get(object) ?? Math.min(...this.#unwatched.values())
+    return release.version > unwatched
   }
 
   /** The hosts that have cleared a version may have had a baseline, so their verdict outweighs one without it. */

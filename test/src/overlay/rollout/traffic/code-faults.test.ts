@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
 import type { AdaptedCalls, MissingCalls } from '../../../../../src/overlay/protocol/code-faults.ts'
 import { CALL_BASELINES } from '../../../../../src/overlay/protocol/snapshot.ts'
-import { any, guard, manual, where } from '../../../../../src/schedule/dsl.ts'
+import { all, any, guard, manual, where } from '../../../../../src/schedule/dsl.ts'
 import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
 
@@ -132,6 +132,21 @@ describe('S68: failures count against the version that has shipped the code', ()
     zones.hosts.settle()
     assert.deepEqual(zones.miss(2, 100).adapt(100, 100).halted, [[], []])
     assert.deepEqual(zones.serve(100, 0).adapt(25, 25).halted, [[2], [2]])
+  })
+
+  it('a host that only calls the object has watched it since its own object began to run', () => {
+    const hosts = new ServiceHosts()
+    const placed = all(where({ role: CANARY }))
+    hosts.ship('Shop', { kind: 'class' })
+    hosts.ship('Zone', { kind: 'class', when: all(placed, { kind: 'immediately' }) })
+    hosts.ship('Zone', { ...GUARDED, when: all(placed, manual()) })
+    const sent = { object: 'Zone', caller: 'Shop', isSent: true, called: 3, executed: 2, culprit: 3 }
+    hosts.network.step(OLD, { type: 'attributed', adapted: [{ ...sent, calls: 50, failed: 50 }], missing: [] })
+    hosts.settle()
+    assert.deepEqual(
+      hosts.status().halts!.map(({ cause, version }) => [cause, version]),
+      [['code', 3]]
+    )
   })
 
   it('a restart does not make a host a latecomer', () => {
