@@ -9,7 +9,7 @@ import { getOrInsert } from '../../../../src/caches.ts'
 import { type CallSample, CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
 import { routeOf } from '../../../../src/overlay/protocol/route-window.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
-import type { Observations } from './observations.ts'
+import { isGood, type Observations } from './observations.ts'
 import type { Troubles } from './troubles.ts'
 import { meetVerdict } from './verdict-law.ts'
 
@@ -113,14 +113,15 @@ export class Clients {
     ]
   }
 
-  /** Only an older host can show that a failing route is not a new, broken one. A scanner's routes are too many to be listed. */
+  /** Only a host on a good release can show that a failing route is not a new, broken one. A scanner's routes are too many to be listed. */
   #noteWitness(machine: Machine, release: ShippedRelease): void {
-    const { running, told, journal } = this.#seen
+    const { chronicle, running, told, journal } = this.#seen
     const hasOnlyVisitor = (host: Machine): boolean =>
       this.#troubles.find('visitor', host) !== undefined && this.#troubles.find('scanner', host) === undefined
     const isWitness = (host: Machine): boolean => {
-      const version = host.host.servedVersion(OBJECT)
-      return version < release.version && told[machine.index]!.seesServing(host, version) && hasOnlyVisitor(host)
+      const older = chronicle.get(host.host.servedVersion(OBJECT))
+      if (older === undefined || older.version >= release.version || !hasOnlyVisitor(host)) return false
+      return isGood(this.#seen, machine, older) && told[machine.index]!.seesServing(host, older.version)
     }
     const isConfirmed = hasOnlyVisitor(machine) && running.some(isWitness)
     if (!isConfirmed) release.hasUnconfirmedRoutes = true

@@ -8,8 +8,8 @@ import { addSamples, type CallSample, NO_CALLS } from '../../protocol/call-sampl
 import type { RouteCalls } from '../../protocol/route-window.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { addFailedRoutes, fadeRoutes, findOpenRoute, haveRecovered } from './failed-routes.ts'
-import { countSuccesses, indexRoutes, NO_ROUTES } from './route-table.ts'
-import { failsOnOlderVersion, type RouteCircumstances } from './route-watch.ts'
+import type { RouteIds } from './route-names.ts'
+import { countSuccesses, NO_ROUTES } from './route-table.ts'
 import { figuresIn, restartRecent, type TrafficHistory } from './traffic-history.ts'
 
 const NO_CALM = { ...NO_CALLS, ms: 0 }
@@ -68,16 +68,15 @@ export function followRoutes(
 }
 
 /**
- * Stops waiting for the routes that have never worked on this host and fail on an older version too. A visitor has probably made them
- * up, so they would hold the roll-out back forever. Returns the same history if there are none.
+ * Stops waiting for the routes that have never worked on this host and fail on a good release too. A visitor has probably made them up,
+ * so they would hold the roll-out back forever. Returns the same history if there are none.
+ * @param failing the ids of what fails on that release. Only a route's own id counts, because a wider one also covers new routes.
  */
-export function excuseRoutes(history: TrafficHistory, circumstances: RouteCircumstances): TrafficHistory {
+export function excuseRoutes(history: TrafficHistory, failing: readonly string[], ids: RouteIds): TrafficHistory {
   const { failedRoutes: known = [], routeTable = NO_ROUTES } = history
-  const shared = known.filter(({ route }) => failsOnOlderVersion(route, circumstances))
-  if (shared.length === 0) return history
-  const index = indexRoutes(routeTable)
-  const excused = shared.filter(({ route }) => countSuccesses(index.get(route)) === 0)
-  return excused.length === 0 ? history : { ...history, failedRoutes: known.filter((one) => !excused.includes(one)) }
+  const hasWorked = (route: string): boolean => countSuccesses(routeTable.routes.find((one) => one.route === route)) > 0
+  const awaited = known.filter(({ route }) => !failing.includes(ids.identify(route)) || hasWorked(route))
+  return awaited.length === known.length ? history : { ...history, failedRoutes: awaited }
 }
 
 /** Whether the error rate is normal, and the alarm stays open only because some routes have not worked again. */

@@ -583,12 +583,26 @@ export class ObjectTraffic {
 
   #excuseRoutes(now: number): void {
     if (this.#history.incident === undefined) return
-    const history = excuseRoutes(this.#history, this.#readCircumstances())
+    const failing = this.#listNeighbourReports().flatMap(({ version, routeFindings }) => {
+      const ids = routeFindings?.failingIds
+      return ids !== undefined && this.#isEarlierGoodRelease(version) ? ids : []
+    })
+    if (failing.length === 0) return
+    const history = excuseRoutes(this.#history, failing, this.#ids)
     if (history === this.#history) return
     this.#history = history
     this.#dueAt = now
     // After a restart, the older host may no longer confirm that the published route fails there.
     if (this.#published?.route !== undefined) this.#persist(now)
+  }
+
+  /** Any other release may share a fault with this one, for example if this one was meant to correct it. */
+  #isEarlierGoodRelease(version: number): boolean {
+    const { host, state } = this.#owner
+    const { annex, log } = this.#context
+    const entry = log.at(version)
+    if (entry === undefined || version >= state.current!.version) return false
+    return showsCleared(annex.releases, entry) && !host.releases.isTakenBack(state.object, entry.hash)
   }
 
   #reviewFigures(now: number): number {
