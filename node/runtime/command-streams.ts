@@ -1,10 +1,11 @@
 /** Opens the terminal or the pipes of a command whose caller gets its standard streams (SPEC Y37). */
 import type { ChildProcess } from 'node:child_process'
-import { closeSync, constants, createReadStream, createWriteStream, openSync, read, write } from 'node:fs'
+import { closeSync, constants, createReadStream, createWriteStream, openSync } from 'node:fs'
 import { Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
 import { Refusal } from '../../src/errors.ts'
 import type { StreamSetting, WindowSize } from '../host-protocol/command.ts'
+import { WITHOUT_CLOSE } from '../os/shared-descriptors.ts'
 import { loadTerminalCalls, type TerminalCalls } from '../os/terminal-calls.ts'
 
 export interface OwnEnds {
@@ -51,9 +52,6 @@ function openPipes(calls: TerminalCalls | undefined, isMerged: boolean): Command
 
 const readPipe = (fd: number): Readable => new Socket({ fd, readable: true, writable: false })
 
-/** Two streams share the descriptor of a terminal, so it stays open until this process exits. */
-const WITHOUT_CLOSE = { read, write, close: (_: number, done: () => void) => done() }
-
 function openTerminal(calls: TerminalCalls, size: WindowSize, isMerged: boolean): CommandStreams {
   const terminal = calls.openTerminal()
   const slave = openSync(terminal.path, constants.O_RDWR | constants.O_NOCTTY)
@@ -65,6 +63,7 @@ function openTerminal(calls: TerminalCalls, size: WindowSize, isMerged: boolean)
     closeSync(slave)
     if (errors !== undefined) closeSync(errors.writer)
     // Node's streams for terminals would block the event loop in a write, and lose the last output after a hangup.
+    // Both file streams share the descriptor, so it stays open until this process exits.
     const master = { fd: terminal.master, fs: WITHOUT_CLOSE }
     const stderr = errors === undefined ? (child.stderr ?? undefined) : readPipe(errors.reader)
     return { stdin: createWriteStream('', master), stdout: createReadStream('', master), stderr, resize }

@@ -22,6 +22,7 @@ import {
 import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
+import { openStandardInput } from '../../../os/shared-descriptors.ts'
 import { unreadable } from '../../../os/system-errors.ts'
 import { listOwn, listOwnNamed } from '../service-files.ts'
 import { objectOfService } from '../service-targets.ts'
@@ -108,7 +109,7 @@ export async function listDeployedNames(history: ReleaseHistory, file: string): 
 async function readBounded(path: string): Promise<Buffer> {
   const parts: Buffer[] = []
   let bytes = 0
-  for await (const part of path === '-' ? process.stdin : createReadStream(path)) {
+  for await (const part of path === '-' ? openStandardInput() : createReadStream(path)) {
     parts.push(part)
     bytes += part.length
     if (bytes > MAX_BYTES)

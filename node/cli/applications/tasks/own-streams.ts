@@ -1,9 +1,11 @@
 /** Connects the standard streams, the terminal and the signals of this process to a task (SPEC Y40). */
 import { spawnSync } from 'node:child_process'
 import { fstatSync } from 'node:fs'
+import type { Readable } from 'node:stream'
 import type { RunRequest } from '../../../daemon/applications/tasks/task-protocol.ts'
 import { forwardStream, type OutputName, type WindowSize } from '../../../host-protocol/command.ts'
 import type { IpcChannel } from '../../../host-protocol/ipc.ts'
+import { openStandardInput } from '../../../os/shared-descriptors.ts'
 
 const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
 
@@ -60,8 +62,9 @@ export class OwnStreams implements Disposable {
   attach(task: IpcChannel): void {
     this.#task = task
     if (this.setting.terminal !== undefined) this.#takeTerminal(task)
-    this.#changes.defer(() => process.stdin.destroy())
-    this.#forwardInput(task).catch((error: Error) => {
+    const input = openStandardInput()
+    this.#changes.defer(() => input.destroy())
+    this.#forwardInput(input, task).catch((error: Error) => {
       // The task must not mistake input that was cut short for its end.
       if (!this.#changes.disposed) this.#init.giveUp(error)
     })
@@ -76,15 +79,15 @@ export class OwnStreams implements Disposable {
     resize()
   }
 
-  async #forwardInput(task: IpcChannel): Promise<void> {
+  async #forwardInput(input: Readable, task: IpcChannel): Promise<void> {
     const send = (bytes: Uint8Array): Promise<boolean> =>
       task.request('write', bytes).then(
         (isWritten) => isWritten === true,
         () => false
       )
-    await forwardStream(process.stdin, send)
+    await forwardStream(input, send)
     // In raw mode, Ctrl-D is a byte like any other, so the input ends only with a hangup.
-    if (process.stdin.readableEnded && this.setting.terminal !== undefined) this.#init.giveUp('SIGHUP')
+    if (input.readableEnded && this.setting.terminal !== undefined) this.#init.giveUp('SIGHUP')
     else task.notify('end-input')
   }
 

@@ -7,6 +7,7 @@ import { hasCode } from '../../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { holdSocketPath } from '../../../daemon/applications/tasks/task-protocol.ts'
 import { Ssh } from '../../../fleet/ssh.ts'
+import { openStandardInput } from '../../../os/shared-descriptors.ts'
 import { unreadable } from '../../../os/system-errors.ts'
 import { asPeer } from '../../../relocation/adoption/adoption-directory.ts'
 
@@ -61,8 +62,9 @@ export function linkOverSsh(destination: string): PeerLink {
 export async function relay(data: string): Promise<void> {
   const { stream } = await linkLocally(data)
   process.stdout.once('error', () => stream.destroy())
-  process.stdin.pipe(stream).pipe(process.stdout)
+  const input = openStandardInput()
+  input.pipe(stream).pipe(process.stdout)
   // The other end learns of an error from the end of the connection.
   await new Promise((resolve) => stream.on('error', () => undefined).once('close', resolve))
-  process.stdin.destroy()
+  input.destroy()
 }
