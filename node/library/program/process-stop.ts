@@ -15,7 +15,7 @@ import {
   statusOf
 } from '../../os/processes.ts'
 import { isAtLimit } from '../../os/system-errors.ts'
-import { observeTrap } from './shell-trap.ts'
+import { awaitStartedCommands, observeTrap } from './shell-trap.ts'
 
 /** The pause between two looks is this share of the time so far, because a web process exits at once and a job may take an hour. */
 const PAUSE_SHARE = 0.05
@@ -182,10 +182,18 @@ export class ProcessStop {
     if (!isShell(pid)) return send()
     if (ignores(pid, name)) for (const command of this.#listCommands(pid)) command.overdueAt = 0
     if (!catches(pid, name)) return send()
+    await this.#addStartedCommands(pid)
     const { signalled, isIdle } = await observeTrap(pid, send, this.#began + this.#graceMs)
     for (const one of this.#running.values()) one.isSignalled ||= signalled.includes(one.pid)
     const command = isIdle ? this.#listCommands(pid).at(-1) : undefined
     if (command !== undefined) command.overdueAt = this.#findEndOfJob(member, command)
+  }
+
+  /** Half of the time is kept for the signal, because a shell that computes never comes to rest. */
+  async #addStartedCommands(shell: number): Promise<void> {
+    await awaitStartedCommands(shell, this.#began + this.#graceMs / 2)
+    this.#add(familyOf(shell))
+    for (const command of this.#listCommands(shell)) command.writers = this.#findWriters(command)
   }
 
   /**

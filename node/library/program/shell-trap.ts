@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { STOP_SIGNALS } from '../../../src/upgrade/stop-signals.ts'
-import { isLauncher, isPending, signalIfPermitted } from '../../os/process-signals.ts'
+import { isLauncher, isPending, isShell, signalIfPermitted } from '../../os/process-signals.ts'
 import { childrenOf, isEnding, isStopped, statusOf } from '../../os/processes.ts'
 
 const POLL_MS = 2
@@ -21,6 +21,21 @@ export interface TrapEffect {
   isIdle: boolean
 }
 
+async function pollUntil(holds: () => boolean, limitMs: number, deadline: number): Promise<boolean> {
+  for (const end = Math.min(deadline, performance.now() + limitMs); !holds(); await delay(POLL_MS))
+    if (performance.now() >= end) return false
+  return true
+}
+
+/**
+ * Waits until a shell has finished starting its commands. The rest of a pipeline would otherwise be taken for a command of the trap, and
+ * a reader whose pipe is not connected yet for the worker.
+ */
+export async function awaitStartedCommands(shell: number, deadline: number): Promise<void> {
+  const isBusy = (pid: number): boolean => isShell(pid) && ['R', 'D'].includes(statusOf(pid)?.state ?? '')
+  await pollUntil(() => !isBusy(shell) && !childrenOf(shell).some(isBusy), REACTION_MS, deadline)
+}
+
 /**
  * @param trigger sends the signal to the shell
  * @param deadline the `performance.now` time at which the observation ends at the latest
@@ -30,11 +45,7 @@ export async function observeTrap(shell: number, trigger: () => void, deadline: 
   // A shell with job control would take a paused child for one that has finished.
   const hasJobControl = children.some((pid) => leadsGroupOf(pid, shell))
   const paused = hasJobControl ? [] : children.flatMap(withLaunched)
-  const until = async (holds: () => boolean, limitMs: number): Promise<boolean> => {
-    for (const end = Math.min(deadline, performance.now() + limitMs); !holds(); await delay(POLL_MS))
-      if (performance.now() >= end) return false
-    return true
-  }
+  const until = (holds: () => boolean, limitMs: number): Promise<boolean> => pollUntil(holds, limitMs, deadline)
   const runsCommand = (): boolean => childrenOf(shell).some((pid) => !children.includes(pid))
   // This count grows whenever the shell has waited for a command, however short that was.
   const countFaults = (): number | undefined => statusOf(shell)?.childFaults
