@@ -72,6 +72,8 @@ export class CanaryChecker {
   readonly #noCanaries = new Map<string, number>()
   /** For each machine, the objects that are waiting at a canary step and have not been canaries so far. */
   readonly #atSteps = new Map<number, { entry: Entry; object: string; first: Canaries }[]>()
+  /** For each machine and object, the attempt that began while the object was still down from its last upgrade. */
+  readonly #stalledAttempts = new Map<string, number>()
 
   constructor(world: SigningWorld, scenario: Scenario, violations: Violations) {
     this.#world = world
@@ -127,6 +129,11 @@ export class CanaryChecker {
     return !this.#isNoCanary(machine, entry!, object, first)
   }
 
+  /** Called when an attempt begins on an object that is still down. It holds the permit, so it may precede the canaries (X5). */
+  onStalledAttempt(machine: ObservedMachine, { object, attempts }: ObjectState): void {
+    this.#stalledAttempts.set(`${machine.index}/${object}`, attempts)
+  }
+
   /** Called when an object is about to stop serving for an upgrade. */
   onUpgradeBegins(machine: ObservedMachine, state: ObjectState): void {
     if (state.current === null || !('entry' in state.phase)) return
@@ -143,6 +150,7 @@ export class CanaryChecker {
     const first = canariesOf(upgrade.schedule.when)
     // Among independent hosts, any host may replace an offline canary (S54).
     if (first === undefined || hasIndependentHosts(upgrade)) return
+    if (this.#stalledAttempts.get(`${machine.index}/${state.object}`) === state.attempts) return
     const process = this.#noCanaries.get(`${machine.index}/${hash}/${state.object}`) ?? 0
     // A freshly started peer holds few records, so it may consider itself a canary and pass a step of a sequence permanently.
     const wasNoCanary = first.isStep ? process === machine.process : process > 0

@@ -323,6 +323,8 @@ export class Checkers implements MachineObserver {
     const { phase, object, current } = state
     const overlaps =
       phase.name === 'warming' && this.#world.packed.overlaps(object, phase.target, current?.version ?? 0)
+    if (phase.name === 'warming' && this.#downObjects.get(machine.index)?.has(object))
+      this.#canaries.onStalledAttempt(machine, state)
     if (phase.name === 'draining' || overlaps) {
       this.#canaries.onUpgradeBegins(machine, state)
       if (current !== null) this.#onTried(machine, state)

@@ -325,14 +325,20 @@ function both(first: Verdict, second: Verdict): Verdict {
   return unsure === true && (second.go || second.unsure === true) ? { ...waits, unsure } : waits
 }
 
-/** A step stays met once it has been met, and the timer of the next step starts at that moment. */
+/**
+ * A step stays met once it has been met, and the timer of the next step starts at that moment. A step that the peer passes only because
+ * it blocks others is not recorded, so a peer that recovers waits for its canaries again.
+ */
 function evaluateSequence(steps: readonly Condition[], evaluation: Evaluation, facts: Facts): Verdict {
   const { path } = evaluation
   let { progress } = evaluation
   let passed = progress[path] ?? 0
+  let excused: number | undefined
   for (; passed < steps.length; passed++) {
-    const one = evaluateOne(steps[passed]!, { ...evaluation, progress, path: `${path}/${passed}` }, facts)
-    progress = { ...one.progress, [path]: passed }
+    const step = { ...evaluation, progress, path: `${path}/${passed}` }
+    const one = evaluateOne(steps[passed]!, step, facts)
+    if (one.go && isOnlyExcused(steps[passed]!, step, facts)) excused ??= passed
+    progress = { ...one.progress, [path]: excused ?? passed }
     if (!one.go) {
       const sentence = `step ${passed + 1} of ${steps.length}: ${one.reason.sentence}`
       return { ...one, progress, reason: { ...one.reason, sentence } }
@@ -340,5 +346,11 @@ function evaluateSequence(steps: readonly Condition[], evaluation: Evaluation, f
     // The answer of a function has to hold until the service stops (S60).
     if (passed === steps.length - 1 && listCustomModules(steps[passed]!).length > 0) return { ...one, progress }
   }
-  return { go: true, progress: { ...progress, [path]: passed } }
+  return { go: true, progress: { ...progress, [path]: excused ?? passed } }
+}
+
+function isOnlyExcused(step: Condition, evaluation: Evaluation, facts: Facts): boolean {
+  if (facts.isBlocking === undefined) return false
+  const { isBlocking: _, ...strict } = facts
+  return !evaluateOne(step, evaluation, strict).go
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { encode } from '../../../src/canonical-json.ts'
 import { PATIENCE_MS } from '../../../src/schedule/cohort-wait.ts'
-import { canary, domains, waves } from '../../../src/schedule/dsl.ts'
+import { canary, domains, immediately, sequence, waves } from '../../../src/schedule/dsl.ts'
 import { MAX_JUDGED, SETTLE_MS, type VersionState } from '../../../src/schedule/peer-sample.ts'
 import { conditionSchema } from '../../../src/schedule/schedule.ts'
 import { Onlooker } from './onlooker.ts'
@@ -73,6 +73,14 @@ describe('canary schedules (SPEC S7, S8)', () => {
     }
     assert.deepEqual([goes(['behind', 'behind'], 1), goes(['behind', 'behind'], 2)], [false, true])
     assert.deepEqual([goes([], 0), goes(['runs'], 1)], [false, false])
+  })
+
+  it('X5: a peer that is no longer in their way waits for the canaries again, also in a sequence', () => {
+    const peer = new Onlooker(sequence(canary({ fraction: 0.1, soak: '1h' }), immediately())).see('behind')
+    peer.blocked = peer.lowest.map((one) => one.peer)
+    assert.ok(peer.goes(0))
+    peer.blocked = []
+    assert.ok(!peer.goes(0))
   })
 
   it('S8: the soak excludes the time before the canaries upgraded and the time while the peer was down', () => {
