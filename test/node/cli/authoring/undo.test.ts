@@ -78,6 +78,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
   it('U12: pack says that it could not try a rollback if the previous code does not start either @long', async () => {
     const needy = `import Former from '../v1/int-set.ts'
 export default class IntSet extends Former { start() { throw new Error('no data') } }`
+    await write(ROLLBACK)
     const project = join(directory, 'needy')
     for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
       await cp(join(directory, name), join(project, name), { recursive: true })
