@@ -149,7 +149,15 @@ export class BundleRetention {
   #listHeld(): ReadonlySet<string> {
     const { objects } = this.#context
     const own = this.#listKeptCode((object) => objects.get(object)?.state.current != null)
-    return own.length === 0 ? this.#listPinned() : new Set([...this.#listPinned(), ...own.map(bundleOf)])
+    const held = [...own, ...this.#listDisputed()]
+    return held.length === 0 ? this.#listPinned() : new Set([...this.#listPinned(), ...held.map(bundleOf)])
+  }
+
+  /** Lists the entries on the branches of an open fork. Nobody needs their code yet, but the entry that resolves the fork may build on it. */
+  #listDisputed(): Entry[] {
+    const { log, statements } = this.#context
+    if (log.fork.length === 0) return []
+    return [...log.entries()].filter(({ version, hash }) => version > log.head.version && !statements.forgotten(hash))
   }
 
   /** Lists the bundles that are stored only for a rollback, in the order in which they make way. */

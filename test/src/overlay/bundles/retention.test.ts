@@ -58,6 +58,14 @@ class OldHand {
 }
 
 describe('retention of bundles (SPEC B)', () => {
+  it('B2: a peer that is no keeper holds on to the bundle of a disputed version', () => {
+    const old = new OldHand()
+    old.meet(200)
+    old.peer.fork(old.peer.inject({ when: manual(), constraints: [] }))
+    for (let hour = 0; hour < 3; hour++) old.passes(HOUR_MS)
+    assert.deepEqual([old.holds(2), old.holds(4)], [false, true])
+  })
+
   it('B2: in a fleet of three every peer keeps all bundles', () => {
     const hand = new OldHand()
     hand.meet(2)
