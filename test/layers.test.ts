@@ -243,6 +243,24 @@ describe('layers', () => {
     )
   })
 
+  it('the code that runs a program does not bring the schema library into every bundle', () => {
+    const { metafile } = buildSync({
+      entryPoints: ['object.ts', 'transform.ts'].map((name) => join(ROOT, 'node/library/program', name)),
+      bundle: true,
+      platform: 'node',
+      format: 'esm',
+      outdir: 'unused',
+      write: false,
+      metafile: true
+    })
+    const inputs = Object.keys(metafile.inputs)
+    assert.ok(inputs.some((path) => path.endsWith('/host-variables.ts')))
+    assert.deepEqual(
+      inputs.filter((path) => path.includes('/zod/')),
+      []
+    )
+  })
+
   it('the package includes only the parts of the simulator that its command imports', () => {
     const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
     const sources = globSync(`{${include.join(',')}}/**/*.ts`, { cwd: ROOT, exclude })

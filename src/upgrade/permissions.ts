@@ -20,9 +20,6 @@ export const volumeDirectorySchema = z
       `${JSON.stringify(input)} is not a plain absolute path; write the directory of the host, such as /mnt/uploads`
   })
 
-/** Whether `upstart secrets` may write a path (SPEC C68). */
-export const isManagedSecrets = (path: string): boolean => /^\/etc\/upstart-peer\/\w[\w.-]*\.env$/.test(path)
-
 export const needsSchema = z.strictObject({
   network: z.literal(true).optional(),
   /** The files and directories that the code reads. They are always read-only. */

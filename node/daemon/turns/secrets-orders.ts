@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs'
 import type { Logger } from 'pino'
 import { unlessMissing } from '../../../src/error-codes.ts'
 import type { OrderMark } from '../../../src/overlay/protocol/turn.ts'
-import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
+import { isManagedSecrets } from '../../../src/upgrade/managed-secrets.ts'
 import { locateSecrets } from '../../library/program/host-variables.ts'
 import type { RunningCore } from '../running-core.ts'
 

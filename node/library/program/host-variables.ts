@@ -7,7 +7,7 @@ import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
-import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
+import { isManagedSecrets } from '../../../src/upgrade/managed-secrets.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
 

@@ -22,8 +22,8 @@ import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import { listApis } from '../../../src/upgrade/application/api-versions.ts'
 import { listApplications } from '../../../src/upgrade/application/standing-releases.ts'
+import { isManagedSecrets } from '../../../src/upgrade/managed-secrets.ts'
 import type { Entry, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
-import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
 import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
 import {
   declaresDatabase,

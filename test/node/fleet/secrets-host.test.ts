@@ -16,7 +16,7 @@ import type { FleetContext } from '../../../node/fleet/context-file.ts'
 import { scriptOf } from '../../../node/fleet/remote-host.ts'
 import { openSecretsHost, type SecretsHost } from '../../../node/fleet/secrets-host.ts'
 import { Ssh } from '../../../node/fleet/ssh.ts'
-import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
+import { isManagedSecrets } from '../../../src/upgrade/managed-secrets.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { StandInHosts } from './stand-in-hosts.ts'
 

@@ -4,7 +4,8 @@
  */
 
 import { basename, dirname, isAbsolute, join } from 'node:path'
-import { isManagedSecrets, OUTSIDE_NETWORK } from '../../../../src/upgrade/permissions.ts'
+import { isManagedSecrets } from '../../../../src/upgrade/managed-secrets.ts'
+import { OUTSIDE_NETWORK } from '../../../../src/upgrade/permissions.ts'
 import { pinnedOf, placeOf } from '../../../config/http-address.ts'
 import type { Configuration } from '../../../config/settings.ts'
 import { type Probe, probe } from '../../../fleet/host-probes.ts'
