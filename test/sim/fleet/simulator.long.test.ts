@@ -78,6 +78,10 @@ describe('sim/fleet/simulator, in long runs', () => {
     assert.deepEqual(run(drawServerScenario(912_700_171).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
+  it('M41: an object that has recovered from its last upgrade waits for the canaries again', () => {
+    assert.deepEqual(run(drawScenario(12_082).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('M80: a leader does not go first because another service on its host has failed', () => {
     for (const seed of [912_700_323, 912_700_592])
       assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
