@@ -157,6 +157,8 @@ const countOf = (result: unknown): number => (Array.isArray(result) ? result.len
 function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
+    // Postponed work of `retention` runs together with any other component, which would be blamed for it.
+    if (component !== 'retention' && mayWait(peer, 'retention')) peer.recheck(['retention'])
     const waitsMs = peer.plannedRuns[component]! - peer.now
     const missed = mayWait(peer, component) ? [] : whatFollows(peer, [component])
     if (missed.length === 0) return []
