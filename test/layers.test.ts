@@ -228,38 +228,32 @@ describe('layers', () => {
     )
   })
 
-  it('the dashboard does not bundle the schema library', () => {
-    const { metafile } = buildSync({
-      entryPoints: [join(ROOT, 'node/http/page/page.tsx')],
-      bundle: true,
-      write: false,
-      metafile: true
+  for (const [what, files, platform, included] of [
+    ['the dashboard', ['node/http/page/page.tsx'], 'browser', '/preact/'],
+    [
+      'the code that runs a program',
+      ['node/library/program/object.ts', 'node/library/program/transform.ts'],
+      'node',
+      '/host-variables.ts'
+    ]
+  ] as const)
+    it(`${what} does not bundle the schema library`, () => {
+      const { metafile } = buildSync({
+        entryPoints: files.map((file) => join(ROOT, file)),
+        bundle: true,
+        platform,
+        format: 'esm',
+        outdir: 'unused',
+        write: false,
+        metafile: true
+      })
+      const inputs = Object.keys(metafile.inputs)
+      assert.ok(inputs.some((path) => path.includes(included)))
+      assert.deepEqual(
+        inputs.filter((path) => path.includes('/zod/')),
+        []
+      )
     })
-    const inputs = Object.keys(metafile.inputs)
-    assert.ok(inputs.some((path) => path.includes('/preact/')))
-    assert.deepEqual(
-      inputs.filter((path) => path.includes('/zod/')),
-      []
-    )
-  })
-
-  it('the code that runs a program does not bring the schema library into every bundle', () => {
-    const { metafile } = buildSync({
-      entryPoints: ['object.ts', 'transform.ts'].map((name) => join(ROOT, 'node/library/program', name)),
-      bundle: true,
-      platform: 'node',
-      format: 'esm',
-      outdir: 'unused',
-      write: false,
-      metafile: true
-    })
-    const inputs = Object.keys(metafile.inputs)
-    assert.ok(inputs.some((path) => path.endsWith('/host-variables.ts')))
-    assert.deepEqual(
-      inputs.filter((path) => path.includes('/zod/')),
-      []
-    )
-  })
 
   it('the package includes only the parts of the simulator that its command imports', () => {
     const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
