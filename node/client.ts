@@ -16,28 +16,28 @@ import { openTrust, type Trust } from '../src/trust/trust.ts'
 import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
-import type { UpgradeFile } from './bundles/upgrade-file.ts'
-import { type Calls, createCalls } from './calls/connections.ts'
-import { absence, type CallCount, type Candidate, Router } from './calls/router.ts'
-import { readSeed } from './keys/operator-keys.ts'
-import { createPeerKey, localSeed, readPeerKey } from './keys/peer-key.ts'
-import { peerOfAddress } from './network/addresses.ts'
-import type { Wires } from './network/network.ts'
+import { unreadable } from './base/os/system-errors.ts'
+import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
+import { type Calls, createCalls } from './peer/calls/connections.ts'
+import { absence, type CallCount, type Candidate, Router } from './peer/calls/router.ts'
+import { readSeed } from './peer/keys/operator-keys.ts'
+import { createPeerKey, localSeed, readPeerKey } from './peer/keys/peer-key.ts'
+import { peerOfAddress } from './peer/network/addresses.ts'
+import type { Wires } from './peer/network/network.ts'
 import {
   type Control,
   type LockChange,
   type NotificationTest,
   openControl,
   type SignedItem
-} from './network/operator-protocol.ts'
-import { createNode, Libp2pTransport } from './network/transport.ts'
-import { protocolOf } from './network/wire.ts'
-import { type KeptData, keptDataSchema } from './operator/applications/kept-copies.ts'
-import type { History } from './operator/status/history.ts'
-import type { PeerStatus, Status, StatusRequest } from './operator/status/status.ts'
-import type { StrayWriteWarnings } from './operator/status/stray-writes.ts'
-import type { PageReader } from './operator/status/whole-log.ts'
-import { unreadable } from './os/system-errors.ts'
+} from './peer/network/operator-protocol.ts'
+import { createNode, Libp2pTransport } from './peer/network/transport.ts'
+import { protocolOf } from './peer/network/wire.ts'
+import { type KeptData, keptDataSchema } from './peer/status/applications/kept-copies.ts'
+import type { History } from './peer/status/report/history.ts'
+import type { PeerStatus, Status, StatusRequest } from './peer/status/report/status.ts'
+import type { StrayWriteWarnings } from './peer/status/report/stray-writes.ts'
+import type { PageReader } from './peer/status/report/whole-log.ts'
 
 export interface ClientInit {
   /** The contents or the path of the fleet's root.json. */
@@ -282,7 +282,7 @@ class LightClient implements Client {
     const status = this.#status
     if (request.to === undefined && status !== undefined) {
       // Imported lazily, because the command line never needs it.
-      this.#strayWrites ??= import('./operator/status/stray-writes.ts').then(
+      this.#strayWrites ??= import('./peer/status/report/stray-writes.ts').then(
         (module) => new module.StrayWriteWarnings(this)
       )
       void this.#strayWrites.then((warnings) => warnings.check(status, request))
@@ -334,7 +334,7 @@ class LightClient implements Client {
     if (typeof file !== 'string' && !(file instanceof Uint8Array))
       return await this.#ask((control) => this.#sendUpgrade(control, file, progress))
     // Imported lazily, because most programs never inject an upgrade.
-    const { openUpgradeFile } = await import('./bundles/upgrade-file.ts')
+    const { openUpgradeFile } = await import('./peer/bundles/upgrade-file.ts')
     await using opened = await openUpgradeFile(file)
     await opened.verify()
     return await this.#ask((control) => this.#sendUpgrade(control, opened, progress))
@@ -481,7 +481,7 @@ class LightClient implements Client {
     this.#status = await this.#ask(async (control) => {
       const abridged = this.#readStatus(await control.abridgedStatus())
       if (abridged.omittedVersions === undefined) return abridged
-      const { withWholeLog } = await import('./operator/status/whole-log.ts')
+      const { withWholeLog } = await import('./peer/status/report/whole-log.ts')
       const readPage: PageReader = async (head, from) => (await control.logPage(head, from)) as Status['log']
       return (await withWholeLog(abridged, readPage)) ?? this.#readStatus(await control.status())
     })

@@ -2,18 +2,17 @@
 import { readFile } from 'node:fs/promises'
 import { type Logger, pino } from 'pino'
 import { Refusal } from '../src/errors.ts'
-import { type Configuration, configurationSchema } from './config/settings.ts'
-import { type RunningPeer, startPeer } from './daemon/daemon.ts'
+import { type Configuration, configurationSchema } from './peer/config/settings.ts'
+import { type RunningPeer, startPeer } from './peer/daemon/daemon.ts'
 
 export { CallError, type CallErrorName, Refusal, type RefusalName } from '../src/errors.ts'
 export type { Remedy, RemedyAction, RemedyCommand, RemedyOption, RemedyPlace, RemedyStep } from '../src/remedy.ts'
 export type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 export { type Client, type ClientInit, type Credentials, createClient, type UpgradeParts } from './client.ts'
-export type { SettingProblem } from './config/setting-problems.ts'
-export type { RunningPeer } from './daemon/daemon.ts'
-export type { DescribedProblem } from './operator/problems/problem.ts'
-export type { ObjectTally, Tally, VersionTally } from './operator/rollout/rollout-timeline.ts'
-export type { History, HistoryItem } from './operator/status/history.ts'
+export type { SettingProblem } from './peer/config/setting-problems.ts'
+export type { RunningPeer } from './peer/daemon/daemon.ts'
+export type { DescribedProblem } from './peer/status/problems/problem.ts'
+export type { History, HistoryItem } from './peer/status/report/history.ts'
 export type {
   Case,
   Concern,
@@ -31,7 +30,8 @@ export type {
   Symptom,
   Unreached,
   VersionHealth
-} from './operator/status/status.ts'
+} from './peer/status/report/status.ts'
+export type { ObjectTally, Tally, VersionTally } from './peer/status/rollout/rollout-timeline.ts'
 
 export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 'root'>> {
   /** The data directory, which must not be shared with another peer. */

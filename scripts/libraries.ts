@@ -1,12 +1,12 @@
 /**
  * Bundles all libraries that this package imports into about 50 files, so that programs start faster (see
- * node/startup/bundled-dependencies.ts). With a directory argument, it writes the bundles for the published package. Without an
+ * node/base/startup/bundled-dependencies.ts). With a directory argument, it writes the bundles for the published package. Without an
  * argument, it writes the bundles for a checkout if they are missing or outdated.
  */
 import { hash } from 'node:crypto'
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import { type Libraries, stampOf } from '../node/startup/bundled-dependencies.ts'
+import { type Libraries, stampOf } from '../node/base/startup/bundled-dependencies.ts'
 
 /** These packages keep native code in separate files, so they cannot be bundled. */
 const NATIVE = ['esbuild', 'cbor-extract']

@@ -1,5 +1,5 @@
 /**
- * Bundles the daemon and the command line into one file each, so that they start faster (see node/startup/prebuilt-programs.ts).
+ * Bundles the daemon and the command line into one file each, so that they start faster (see node/base/startup/prebuilt-programs.ts).
  * With a directory argument, it writes the files for the published package. Without an argument, it writes those files of a
  * checkout that are missing or outdated.
  */
@@ -8,15 +8,15 @@ import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { join, relative } from 'node:path'
 import type { Plugin } from 'esbuild'
-import { makeDirectories } from '../node/files/directories.ts'
-import { writeAtomically } from '../node/files/whole-file.ts'
-import { stampOf } from '../node/startup/bundled-dependencies.ts'
+import { makeDirectories } from '../node/base/files/directories.ts'
+import { writeAtomically } from '../node/base/files/whole-file.ts'
+import { stampOf } from '../node/base/startup/bundled-dependencies.ts'
 import {
   currentHeaderOf,
   type PrebuiltHeader,
   type PrebuiltName,
   prebuiltFileOf
-} from '../node/startup/prebuilt-programs.ts'
+} from '../node/base/startup/prebuilt-programs.ts'
 
 interface Program {
   entry: string
@@ -34,12 +34,12 @@ const COMMON = [
   'fastest-levenshtein'
 ]
 const PROGRAMS: Record<PrebuiltName, Program> = {
-  daemon: { entry: 'node/daemon/main.ts', included: [...COMMON, 'pino'] },
+  daemon: { entry: 'node/cli/upstart-peer/main.ts', included: [...COMMON, 'pino'] },
   command: { entry: 'node/cli/command-line.ts', included: COMMON }
 }
 /** These files only define commands, and import each implementation when its command runs. Only `deploy` runs prebuilt. */
 const DEFINITIONS =
-  /\/node\/cli\/[\w/]+\/((authoring|fleet|local|task|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
+  /\/node\/cli\/[\w/-]+\/((authoring|fleet|local|task|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
 /** The namespace of this library has the same members as its default export. */
 const LIKE_DEFAULT = 'fast-check'
 
@@ -55,7 +55,7 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
         isIncluded(path) || !importer.endsWith('.ts') ? null : { path, external: true }
       )
       onResolve({ filter: /^\./ }, ({ path, importer, kind }) =>
-        kind === 'dynamic-import' && DEFINITIONS.test(importer) && path !== './deploy/deploy.ts'
+        kind === 'dynamic-import' && DEFINITIONS.test(importer) && path !== '../deploy/deploy.ts'
           ? { path, external: true }
           : null
       )

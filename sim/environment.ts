@@ -61,7 +61,7 @@ export interface GossipParameters {
   idontwantMinDataSize: number
 }
 
-/** The parameters of production peers: the values in `node/network/gossipsub.ts` plus the library's defaults. A test keeps them in sync. */
+/** The parameters of production peers: the values in `node/peer/network/gossipsub.ts` plus the library's defaults. A test keeps them in sync. */
 export const productionGossip: GossipParameters = {
   D: 8,
   Dlo: 6,

@@ -26,43 +26,43 @@ const LAYERS = {
     'src/overlay'
   ],
   node: [
-    'node/os',
-    'node/files',
-    'node/startup',
-    'node/encoding',
-    'node/sqlite',
-    'node/http1',
-    'node/host-protocol',
+    'node/base/os',
+    'node/base/files',
+    'node/base/startup',
+    'node/base/encoding',
+    'node/base/sqlite',
+    'node/base/http',
+    'node/peer/process-protocol',
     'node/library/conversions',
     'node/library/program',
-    'node/application',
+    'node/platform/applications/sandbox',
     'node/library/replicated',
     'node/library/forms',
-    'node/runtime',
-    'node/runtime/server',
-    'node/store',
-    'node/keys',
-    'node/network',
-    'node/bundles',
-    'node/application/assets',
-    'node/calls',
-    'node/host/volumes',
-    'node/host',
-    'node/server',
-    'node/agent',
-    'node/units',
-    'node/patching',
-    'node/attempt',
-    'node/rehearsal',
-    'node/config',
-    'node/relocation/adoption',
-    'node/relocation/backup',
-    'node/relocation/export',
-    'node/operator',
-    'node/operator/doctor',
-    'node/http',
-    'node/http/gateway',
-    'node/daemon',
+    'node/peer/runtime',
+    'node/platform/servers/sandbox',
+    'node/peer/store',
+    'node/peer/keys',
+    'node/peer/network',
+    'node/peer/bundles',
+    'node/platform/applications/assets',
+    'node/peer/calls',
+    'node/peer/processes/volumes',
+    'node/peer/processes',
+    'node/platform/servers/daemon',
+    'node/platform/servers/root-agent',
+    'node/platform/servers/units',
+    'node/platform/hosts/patching',
+    'node/peer/attempts',
+    'node/platform/rehearsal',
+    'node/peer/config',
+    'node/platform/adoption',
+    'node/platform/backups',
+    'node/platform/export',
+    'node/peer/status',
+    'node/cli/doctor',
+    'node/peer/dashboard',
+    'node/peer/gateway',
+    'node/peer/daemon',
     'node',
     'node/authoring/types',
     'node/authoring/pack',
@@ -72,8 +72,8 @@ const LAYERS = {
     'node/authoring/check',
     'node/authoring/rehearse',
     'node/authoring/dev',
-    'node/testing',
-    'node/fleet',
+    'node/authoring/testing',
+    'node/platform/hosts',
     'node/cli'
   ],
   sim: [
@@ -156,7 +156,9 @@ function withImported(files: readonly string[]): string[] {
 describe('layers', () => {
   for (const [tree, layers] of Object.entries(LAYERS))
     it(`${tree}: folders import downward only`, () => {
-      const files = globSync(`${tree}/**/*.ts`, { cwd: ROOT }).filter((file) => !file.startsWith('node/http/page/'))
+      const files = globSync(`${tree}/**/*.ts`, { cwd: ROOT }).filter(
+        (file) => !file.startsWith('node/peer/dashboard/page/')
+      )
       const unplaced = [...new Set(files.map(layerOf))].filter((folder) => !layers.includes(folder))
       assert.deepEqual(unplaced, [], 'a new folder needs its place in this list')
       const upward = files
@@ -184,7 +186,7 @@ describe('layers', () => {
   })
 
   for (const [place, folder] of [
-    ['inside the sandbox', 'node/runtime'],
+    ['inside the sandbox', 'node/peer/runtime'],
     ['inside bundles', 'node/library']
   ] as const)
     it(`code ${place} imports nothing from the daemon's side`, () => {
@@ -199,7 +201,7 @@ describe('layers', () => {
     })
 
   it('the supervisor imports nothing about applications', () => {
-    const found = globSync('node/daemon/objects/**/*.ts', { cwd: ROOT }).flatMap((file) =>
+    const found = globSync('node/peer/daemon/objects/**/*.ts', { cwd: ROOT }).flatMap((file) =>
       imports(file)
         .filter((target) => /^(node\/daemon\/applications|node\/application|src\/upgrade\/application)\//.test(target))
         .map((target) => `${file} → ${target}`)
@@ -208,15 +210,17 @@ describe('layers', () => {
   })
 
   it('the daemon constructs its part for applications in one place', () => {
-    const isInside = (file: string): boolean => file.startsWith('node/daemon/applications/')
-    const found = globSync('node/daemon/**/*.ts', { cwd: ROOT })
+    const isInside = (file: string): boolean => file.startsWith('node/platform/applications/daemon/')
+    const found = globSync('node/peer/daemon/**/*.ts', { cwd: ROOT })
       .filter((file) => !isInside(file))
       .flatMap((file) =>
         imports(file)
           .filter(isInside)
           .map((target) => `${file} → ${target}`)
       )
-    assert.deepEqual(found, ['node/daemon/objects-and-calls.ts → node/daemon/applications/applications.ts'])
+    assert.deepEqual(found, [
+      'node/peer/daemon/objects-and-calls.ts → node/platform/applications/daemon/applications.ts'
+    ])
   })
 
   it('the tests of the core do not load the simulator', () => {
@@ -229,7 +233,7 @@ describe('layers', () => {
   })
 
   for (const [what, files, platform, included] of [
-    ['the dashboard', ['node/http/page/page.tsx'], 'browser', '/preact/'],
+    ['the dashboard', ['node/peer/dashboard/page/page.tsx'], 'browser', '/preact/'],
     [
       'the code that runs a program',
       ['node/library/program/object.ts', 'node/library/program/transform.ts'],

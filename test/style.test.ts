@@ -125,7 +125,10 @@ describe('style', () => {
   })
 
   it('a peer evaluates the decoded schedule of a version, and never the signed one', () => {
-    assert.deepEqual(matches(under('src/overlay', 'node/daemon', 'node/host'), /\bupgrade\??\.schedule\b/), [])
+    assert.deepEqual(
+      matches(under('src/overlay', 'node/peer/daemon', 'node/peer/processes'), /\bupgrade\??\.schedule\b/),
+      []
+    )
   })
 
   it('a declaration does not destructure a list that it has just written', () => {

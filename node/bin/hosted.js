@@ -7,4 +7,7 @@ import { enableCompileCache } from 'node:module'
 import { start } from './start.js'
 
 enableCompileCache(process.argv[4])
-start('a hosted process', process.argv[6] === 'server' ? 'runtime/server/server-main' : 'runtime/hosted-main')
+start(
+  'a hosted process',
+  process.argv[6] === 'server' ? 'platform/servers/sandbox/server-main' : 'peer/runtime/hosted-main'
+)

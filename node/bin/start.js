@@ -34,7 +34,7 @@ export function start(name, program, compiled) {
   if (place !== undefined) keepCompiled(place)
   const load = (module) =>
     import(new URL(isCheckout ? '../' + module + '.ts' : '../../dist/node/' + module + '.js', import.meta.url).href)
-  load('startup/bundled-dependencies').then(() => load(program))
+  load('base/startup/bundled-dependencies').then(() => load(program))
 }
 
 /** Returns advice on installing a recent enough Node. `exec-node` searches the directories that these commands install into. */

@@ -11,4 +11,4 @@ if (process.pid === 1)
       if (process.listenerCount(signal) === 1) process.exit(0)
     })
 
-start('upstart-peer', 'daemon/launch')
+start('upstart-peer', 'cli/upstart-peer/launch')

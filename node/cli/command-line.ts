@@ -3,12 +3,12 @@
 import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { option, step, upstart } from '../../src/remedy.ts'
+import { StandardOutput } from '../base/os/standard-output.ts'
+import { RELEASE } from '../base/startup/package.ts'
 import type { Credentials } from '../client.ts'
-import { plainVariables } from '../config/environment.ts'
-import { applyTestSpeed } from '../config/test-speed.ts'
-import { takePassphrase } from '../keys/passphrase.ts'
-import { StandardOutput } from '../os/standard-output.ts'
-import { RELEASE } from '../startup/package.ts'
+import { plainVariables } from '../peer/config/environment.ts'
+import { applyTestSpeed } from '../peer/config/test-speed.ts'
+import { takePassphrase } from '../peer/keys/passphrase.ts'
 import { ArgumentOption, addCommand, definitionOf } from './command.ts'
 import { CHAPTERS, GROUPS } from './command-list.ts'
 import {
@@ -106,7 +106,7 @@ interface KeyOptions {
 async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptions, terminal: Terminal): Promise<void> {
   const paths = [...sign, ...(Array.isArray(key) ? key : []), ...(identity === undefined ? [] : [identity])]
   if (paths.length === 0) return
-  const { describeExposure } = await import('../keys/operator-keys.ts')
+  const { describeExposure } = await import('../peer/keys/operator-keys.ts')
   for (const path of new Set(paths)) {
     const exposure = await describeExposure(path)
     if (exposure === undefined) continue

@@ -9,9 +9,9 @@
 
 import { CallError, type Executed, Refusal, type UsageKind, UsageRefusal } from '../../src/errors.ts'
 import type { Remedy } from '../../src/remedy.ts'
-import { CONTROLLING, escaped } from '../os/control-characters.ts'
-import { blamingDisk } from '../os/system-errors.ts'
-import { bar, coloured, cut, oneLine } from '../os/text-layout.ts'
+import { CONTROLLING, escaped } from '../base/os/control-characters.ts'
+import { blamingDisk } from '../base/os/system-errors.ts'
+import { bar, coloured, cut, oneLine } from '../base/os/text-layout.ts'
 
 export interface Answer<Json extends Record<string, unknown> = Record<string, unknown>> {
   json: Json

@@ -3,9 +3,9 @@
  * `upstart help`, the shell completions and docs/reference/commands.md are generated from the declarations.
  */
 import { type Command, Option } from 'commander'
-import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
 import type { Answer, Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import type { FleetContext, SigningRole } from './context/context-file.ts'
 
 /** What the program provides to a running command. */
 export interface Invocation {

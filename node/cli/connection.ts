@@ -4,9 +4,9 @@ import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { CommandKind } from '../../src/trust/signed-metadata.ts'
 import { refusalByNewestRoot, type Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
-import { within } from '../host-protocol/deadlines.ts'
-import type { Control } from '../network/operator-protocol.ts'
-import type { PeerStatus, Status } from '../operator/status/status.ts'
+import type { Control } from '../peer/network/operator-protocol.ts'
+import { within } from '../peer/process-protocol/deadlines.ts'
+import type { PeerStatus, Status } from '../peer/status/report/status.ts'
 import { readRoot } from './options.ts'
 
 export type Connection = Pick<
@@ -140,7 +140,7 @@ export async function askDirectly<Result>(
 ): Promise<Result> {
   const announced = peers.filter((one) => one.peer === peer).flatMap(dialAddresses)
   const given = options.peer?.filter((address) => address.endsWith(`/p2p/${peer}`)) ?? []
-  const { openControl } = await import('../network/operator-protocol.ts')
+  const { openControl } = await import('../peer/network/operator-protocol.ts')
   const { wires, close } = await (await import('../client.ts')).openWires(fleet)
   try {
     return await ask(await openControl(wires, peer, [...new Set([...given, ...announced])]), wires.peer)

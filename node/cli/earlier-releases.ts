@@ -1,6 +1,6 @@
 /** Lets commands work with peers of earlier releases (SPEC J3), which respond before they are ready. */
-import type { Journal } from '../relocation/adoption/journal.ts'
-import type { View } from '../relocation/adoption/peer-requests.ts'
+import type { Journal } from '../platform/adoption/journal.ts'
+import type { View } from '../platform/adoption/peer-requests.ts'
 
 /**
  * Returns whether a peer responded to `adopt` during its startup, before it knew which data it has. Such a response shows no

@@ -11,10 +11,10 @@ import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
 import { advise, formatCommand, option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import type { Trust } from '../../src/trust/trust.ts'
-import type { FleetContext } from '../fleet/context-file.ts'
 import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 import type { Connection, ConnectionOptions } from './connection.ts'
+import type { FleetContext } from './context/context-file.ts'
 import { AskedHostOption, conflict, hasOption, readTrust, type SigningOptions } from './options.ts'
 
 export const CONTEXT_FILE = 'upstart-fleet.yaml'
@@ -63,8 +63,8 @@ export async function findContext(named: string | undefined, terminal?: Terminal
   if (file === undefined) return undefined
   if (!named) checkOwner(file)
   // The YAML parser is loaded only if there is a file to read.
-  const { FleetContext } = await import('../fleet/context-file.ts')
-  const { excludeKeys } = await import('../keys/work-tree.ts')
+  const { FleetContext } = await import('./context/context-file.ts')
+  const { excludeKeys } = await import('../peer/keys/work-tree.ts')
   const context = await FleetContext.read(file)
   const warnings = excludeKeys(context.privateFiles)
   if (terminal !== undefined) for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
@@ -92,7 +92,7 @@ export const contextOption = (): Option =>
 async function findNewestRoot(listed: string): Promise<string> {
   const copy = join(dirname(listed), 'newest-root.json')
   if (basename(listed) !== 'root.json' || !existsSync(copy)) return listed
-  const { chooseRootFile } = await import('../fleet/newest-root.ts')
+  const { chooseRootFile } = await import('./context/newest-root.ts')
   return await chooseRootFile({ listed, copy })
 }
 

@@ -1,6 +1,6 @@
 /** Breaks the silence of a long command in a pipe, because CI systems and people take silence for a hang (SPEC C61). */
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { cut, oneLine } from '../os/text-layout.ts'
+import { cut, oneLine } from '../base/os/text-layout.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 
 const SILENCE_MS = 60_000

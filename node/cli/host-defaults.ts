@@ -7,9 +7,9 @@ import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
+import { unreadable } from '../base/os/system-errors.ts'
 import type { Credentials } from '../client.ts'
-import type { InstalledPeer } from '../fleet/installed-peer.ts'
-import { unreadable } from '../os/system-errors.ts'
+import type { InstalledPeer } from '../platform/hosts/installed-peer.ts'
 import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 import { hasOption } from './options.ts'
@@ -45,7 +45,7 @@ export class HostDefaults {
     const file = asksAnyPeer(command) || hasOption(command, '--data') ? findConfigurationFile() : undefined
     if (file === undefined) return
     // The YAML parser is loaded only if there is a file to read.
-    const { readInstalledPeer } = await import('../fleet/installed-peer.ts')
+    const { readInstalledPeer } = await import('../platform/hosts/installed-peer.ts')
     const installed = attempt(() => readInstalledPeer(file))
     // The command may have been given everything that it needs.
     if (installed instanceof Refusal) return printMessage(this.#terminal, `note: ${installed.problem}`)
@@ -77,8 +77,8 @@ export class HostDefaults {
 
   async #selectPeer(command: Command, installed: InstalledPeer): Promise<void> {
     const [{ readPeerKey }, { listLocalAddresses }] = await Promise.all([
-      import('../keys/peer-key.ts'),
-      import('../fleet/installed-peer.ts')
+      import('../peer/keys/peer-key.ts'),
+      import('../platform/hosts/installed-peer.ts')
     ])
     const path = join(installed.data, 'peer.key')
     const key = await readPeerKey(path).catch((error: unknown) => {

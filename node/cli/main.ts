@@ -19,7 +19,7 @@ function isPlainRelease([command, ...others]: readonly string[]): boolean {
 
 const args = process.argv.slice(2)
 const prebuilt = isPlainRelease(args)
-  ? (await import('../startup/prebuilt-programs.ts')).loadPrebuilt<Program>('command')
+  ? (await import('../base/startup/prebuilt-programs.ts')).loadPrebuilt<Program>('command')
   : undefined
 const { runAsProcess } = prebuilt?.program ?? (await import('./command-line.ts'))
 process.exitCode = await runAsProcess(args)

@@ -1,8 +1,8 @@
 /** Looks up a peer that a user has specified by name, by a suffix of its ID, or by its full ID. */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
-import { isGone, nameOf } from '../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../operator/status/status.ts'
+import { isGone, nameOf } from '../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../peer/status/report/status.ts'
 
 type Identified = Pick<PeerStatus, 'peer' | 'name' | 'connected' | 'left' | 'excluded' | 'gone'>
 

@@ -10,8 +10,8 @@ import { MAX_DELAY_MS } from '../../src/schedule/schedule.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from '../../src/trust/keys.ts'
 import type { RootInit } from '../../src/trust/root.ts'
 import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../../src/trust/trust.ts'
-import { readPublicKey, readSigner } from '../keys/operator-keys.ts'
-import { ofFile, unreadable } from '../os/system-errors.ts'
+import { ofFile, unreadable } from '../base/os/system-errors.ts'
+import { readPublicKey, readSigner } from '../peer/keys/operator-keys.ts'
 
 /** An argument parser that collects the values of a repeatable option. */
 export const collect = (value: string, before: string[] | undefined): string[] => [...(before ?? []), value]

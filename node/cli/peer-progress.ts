@@ -4,7 +4,7 @@
  */
 import { styleText } from 'node:util'
 import { formatSome } from '../../src/format.ts'
-import { cut, oneLine, table } from '../os/text-layout.ts'
+import { cut, oneLine, table } from '../base/os/text-layout.ts'
 import { type Screen, sanitized, scoped, type Terminal } from './command-output.ts'
 
 /** The symbol and the colour of each state, in the order in which the states get a place on a crowded screen. */

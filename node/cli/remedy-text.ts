@@ -2,7 +2,7 @@
 
 import { sha256 } from '../../src/canonical-json.ts'
 import { describeSteps, formatCommand, type Remedy, type RemedyCommand } from '../../src/remedy.ts'
-import { wrapped } from '../os/text-layout.ts'
+import { wrapped } from '../base/os/text-layout.ts'
 
 const MAX_LISTED_LENGTH = 100
 const HASH_LENGTH = 8

@@ -10,7 +10,7 @@ import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { getHeapStatistics } from 'node:v8'
 import { Refusal } from '../../src/errors.ts'
-import { LOADING } from '../startup/loading.ts'
+import { LOADING } from '../base/startup/loading.ts'
 import { defineCommand } from './command.ts'
 import { Exit } from './command-output.ts'
 

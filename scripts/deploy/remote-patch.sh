@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154
-# The steps of "upstart host patch". node/fleet/remote-patch.ts sends this file over ssh after remote.sh.
+# The steps of "upstart host patch". node/platform/hosts/remote-patch.ts sends this file over ssh after remote.sh.
 
 node=$releases/current/bin/node
 patcher=${package%/*}/dist/node/patching/main.js

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The steps that the "upstart host" commands run on a host. node/fleet/remote-host.ts sends this file over ssh, followed by a call
+# The steps that the "upstart host" commands run on a host. node/platform/hosts/remote-host.ts sends this file over ssh, followed by a call
 # of one function, and runs it as root with "set -e". Every step is safe to interrupt and to run again.
 
 settings=/etc/upstart-peer

@@ -1,6 +1,6 @@
 # shellcheck shell=sh disable=SC2154 # remote.sh and secrets.sh set the other variables.
 # The steps with which "upstart host replace" compares the new host with the old one. They extend remote.sh and secrets.sh, and
-# node/fleet/host-probes.ts runs them. Only copy_secrets changes anything.
+# node/platform/hosts/host-probes.ts runs them. Only copy_secrets changes anything.
 
 # probe [KIND VALUE]...: reports the output of each probe that succeeds, under its position.
 probe() {

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154 # remote.sh sets the other variables.
-# The steps of "upstart secrets", and of the check in "upstart deploy". They extend remote.sh. node/fleet/secrets-host.ts runs them
+# The steps of "upstart secrets", and of the check in "upstart deploy". They extend remote.sh. node/cli/applications/secrets/secrets-host.ts runs them
 # as root on a host, or as the user for a practice peer. No step prints a secret, or passes one as an argument.
 #
 # These files are next to a secrets file:
@@ -153,7 +153,7 @@ restore_secrets() {
   install_draft "$1" "$2"
 }
 
-# mark_order FILE GROUP ORDER: node/daemon/turns/secrets-orders.ts reads the mark.
+# mark_order FILE GROUP ORDER: node/platform/hosts/daemon/secrets-orders.ts reads the mark.
 mark_order() {
   begin_draft "$1"
   echo "$3" >"$draft"

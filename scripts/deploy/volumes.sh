@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154 # remote.sh sets the other variables.
-# The steps that let the peer's unit write to the directories of volumes. They extend remote.sh, and node/fleet/remote-volumes.ts runs
+# The steps that let the peer's unit write to the directories of volumes. They extend remote.sh, and node/platform/hosts/remote-volumes.ts runs
 # them. None of them changes such a directory.
 
 drop_ins=/etc/systemd/system/upstart-peer.service.d

@@ -1,1 +1,1 @@
-export * from '../../node/testing/index.ts'
+export * from '../../node/authoring/testing/index.ts'

@@ -8,7 +8,7 @@ import type { Generator } from '../../src/prng.ts'
 import { EventKind, type Kernel } from '../kernel/event-queue.ts'
 import { CongestionWindow, SEGMENT_BYTES } from './congestion-window.ts'
 
-/** The send window of `node/network/send-window.ts`. It holds some round trips of data, and `delayMs` more. */
+/** The send window of `node/peer/network/send-window.ts`. It holds some round trips of data, and `delayMs` more. */
 const SEND_WINDOW = {
   minBytes: 16 * 1024,
   maxBytes: 4 * 1024 * 1024,

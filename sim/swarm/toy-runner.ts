@@ -1,5 +1,5 @@
 /**
- * Runs the toy server on the simulated hosts, as `node/server` and `node/units` run a real server. It turns the core's
+ * Runs the toy server on the simulated hosts, as `node/platform/servers/daemon` and `node/platform/servers/units` run a real server. It turns the core's
  * commands into starts, stops and hooks, and reports probes and exits. A server under a unit outlives its peer, starts with its
  * host, and is started by the peer only if the peer has stopped it.
  */

@@ -1,6 +1,6 @@
 /**
  * Converts Ed25519 keys to and from their two representations: TUF keys for people, and libp2p ids for peers (SPEC T1, T11).
- * Generating a key needs randomness, so that is done in `node/keys/operator-keys.ts`.
+ * Generating a key needs randomness, so that is done in `node/peer/keys/operator-keys.ts`.
  */
 
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto'

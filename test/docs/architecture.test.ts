@@ -42,7 +42,7 @@ describe('docs/internals/architecture.md', () => {
 
   it('a table of the roles of folders has a row for each folder of its parent', () => {
     const tables = page.match(/^\| Folder \| Role \|\n(\|.*\n)+/gm)!
-    for (const parent of ['src/overlay/rollout', 'src/spec', 'node/daemon']) {
+    for (const parent of ['src/overlay/rollout', 'src/spec', 'node/peer/daemon']) {
       const table = tables.find((text) => text.includes(`---|\n| \`${parent}/`)) ?? ''
       const rows = [...table.matchAll(/^\| `[\w/]+\/([\w-]+)` \|/gm)].map(([, name]) => name)
       assert.deepEqual(rows.sort(), listFolders(parent).sort(), parent)

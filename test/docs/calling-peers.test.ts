@@ -1,7 +1,7 @@
 /** Runs the example of peers that call each other in docs/tasks/classes.md, across its incompatible upgrade. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { createTestGroup, type TestGroup, type TestUpgrade } from '../../node/testing/index.ts'
+import { createTestGroup, type TestGroup, type TestUpgrade } from '../../node/authoring/testing/index.ts'
 import { blocksUnder, readPage } from './pages.ts'
 import { Reader } from './reader.ts'
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { createTestGroup, runTransform } from '../../node/authoring/testing/index.ts'
 import { tryForm } from '../../node/library/forms/laws.ts'
-import { createTestGroup, runTransform } from '../../node/testing/index.ts'
 import { type Block, blocksOf, readPage } from './pages.ts'
 import { Reader } from './reader.ts'
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { scheduleContext } from '../../node/authoring/testing/schedule-context.ts'
 import { programOf } from '../../node/cli/command-line.ts'
-import { scheduleContext } from '../../node/testing/schedule-context.ts'
 import * as authors from '../../src/index.ts'
 import * as combinators from '../../src/schedule/dsl.ts'
 import {

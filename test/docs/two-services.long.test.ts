@@ -1,7 +1,7 @@
 /** Follows the guide on two applications, while a client on each host calls the one that calls the other. */
 import assert from 'node:assert/strict'
 import { setTimeout as delay } from 'node:timers/promises'
-import { PORT_STEP } from '../../node/fleet/practice-settings.ts'
+import { PORT_STEP } from '../../node/cli/practice/practice-settings.ts'
 import { freePracticePort } from '../harness/practice-port.ts'
 import { blocksOf, readPage } from './pages.ts'
 import { Reader } from './reader.ts'

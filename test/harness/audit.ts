@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Client, type Credentials, createClient } from '../../node/client.ts'
-import type { ObjectStatus, Status } from '../../node/operator/status/status.ts'
+import type { ObjectStatus, Status } from '../../node/peer/status/report/status.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { PhaseName } from '../../src/overlay/protocol/record.ts'
 

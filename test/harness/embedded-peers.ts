@@ -4,8 +4,8 @@
  */
 import { join } from 'node:path'
 import { type Logger, pino } from 'pino'
-import { configurationSchema } from '../../node/config/settings.ts'
-import { type RunningPeer, startPeer } from '../../node/daemon/daemon.ts'
+import { configurationSchema } from '../../node/peer/config/settings.ts'
+import { type RunningPeer, startPeer } from '../../node/peer/daemon/daemon.ts'
 import { InlineHost } from './inline-host.ts'
 import { type Observed, Observer } from './observer.ts'
 import './threads.ts'

@@ -10,7 +10,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { pack } from '../../node/authoring/pack/pack.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../node/bundles/upgrade-file.ts'
 import {
   type Client,
   type Credentials,
@@ -19,8 +18,9 @@ import {
   type RunningPeer,
   type Status
 } from '../../node/index.ts'
-import { loadPeerKey } from '../../node/keys/peer-key.ts'
-import { ownDirectory } from '../../node/store/data-directory.ts'
+import { openUpgradeFile, type UpgradeFile } from '../../node/peer/bundles/upgrade-file.ts'
+import { loadPeerKey } from '../../node/peer/keys/peer-key.ts'
+import { ownDirectory } from '../../node/peer/store/data-directory.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import { type Envelope, signStatement, signTicket } from '../../src/trust/signed-metadata.ts'
 import type { TicketBody } from '../../src/trust/ticket.ts'

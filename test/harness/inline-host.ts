@@ -4,11 +4,16 @@
  * application with the copy in its bundle, which refuses later features such as `smokeTest`. A test of those needs real processes.
  */
 import type { Socket } from 'node:net'
-import type { Encoded } from '../../node/encoding/encoded-value.ts'
-import { oversize } from '../../node/encoding/frames.ts'
-import { makeDurableDirectory } from '../../node/files/state-files.ts'
-import { HOST_DEFAULTS, type HostOptions } from '../../node/host/options.ts'
-import { type Awaited, checkAwaited, countdown, onDeadline, within } from '../../node/host-protocol/deadlines.ts'
+import type { Encoded } from '../../node/base/encoding/encoded-value.ts'
+import { oversize } from '../../node/base/encoding/frames.ts'
+import { makeDurableDirectory } from '../../node/base/files/state-files.ts'
+import {
+  type Awaited,
+  checkAwaited,
+  countdown,
+  onDeadline,
+  within
+} from '../../node/peer/process-protocol/deadlines.ts'
 import type {
   CallerSideOutward,
   CallerSidePlan,
@@ -22,10 +27,16 @@ import type {
   Started,
   TransformPlan,
   TransformProcess
-} from '../../node/host-protocol/host.ts'
-import { asCallError, encoded } from '../../node/host-protocol/ipc.ts'
-import { importDefault, makeCallerSideLinks, ObjectRuntime, runSchedule } from '../../node/runtime/object-runtime.ts'
-import { Transform } from '../../node/runtime/transform.ts'
+} from '../../node/peer/process-protocol/host.ts'
+import { asCallError, encoded } from '../../node/peer/process-protocol/ipc.ts'
+import { HOST_DEFAULTS, type HostOptions } from '../../node/peer/processes/options.ts'
+import {
+  importDefault,
+  makeCallerSideLinks,
+  ObjectRuntime,
+  runSchedule
+} from '../../node/peer/runtime/object-runtime.ts'
+import { Transform } from '../../node/peer/runtime/transform.ts'
 import { CallError } from '../../src/errors.ts'
 import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'

@@ -1,6 +1,6 @@
 /** Gives a fleet the history of years in a few seconds, by signing its entries and writing them into the store of a stopped peer. */
 import { readSigners } from '../../node/cli/options.ts'
-import { changeCopy, readCopy } from '../../node/store/store.ts'
+import { changeCopy, readCopy } from '../../node/peer/store/store.ts'
 import { sha256 } from '../../src/canonical-json.ts'
 import { CLEARED, RELEASE_HASH_LENGTH } from '../../src/overlay/protocol/release-facts.ts'
 import { entryKey, keptBytes, RELEASE_FACTS, statementKey } from '../../src/overlay/protocol/snapshot.ts'

@@ -3,7 +3,7 @@
  * and upgraded, and how long each piece of work took.
  */
 import { subscribe } from 'node:diagnostics_channel'
-import { TURNS, type Turn } from '../../node/daemon/loop-trace.ts'
+import { TURNS, type Turn } from '../../node/peer/daemon/loop-trace.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 
 export const STEPS = ['informed', 'fetched', 'upgraded'] as const

@@ -1,8 +1,8 @@
 /** A hostile peer: it speaks the fleet's protocols over real libp2p, and sends whatever a test wants. */
 
 import type { RunningPeer } from '../../node/index.ts'
-import { createPeerKey, type PeerKey } from '../../node/keys/peer-key.ts'
-import { createNetwork, type Network } from '../../node/network/network.ts'
+import { createPeerKey, type PeerKey } from '../../node/peer/keys/peer-key.ts'
+import { createNetwork, type Network } from '../../node/peer/network/network.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'

@@ -1,6 +1,7 @@
 /** Finds ports for the listeners of a practice fleet with two peers. */
-import { PORT_STEP } from '../../node/fleet/practice-settings.ts'
-import { probePort } from '../../node/os/listening-ports.ts'
+
+import { probePort } from '../../node/base/os/listening-ports.ts'
+import { PORT_STEP } from '../../node/cli/practice/practice-settings.ts'
 import { freePort } from './free-port.ts'
 
 /** Returns a port that is free for the first peer and for the second. */

@@ -20,7 +20,7 @@ import {
   symlinkSync,
   writeSync
 } from 'node:fs'
-import { fileCalls } from '../../node/files/file-calls.ts'
+import { fileCalls } from '../../node/base/files/file-calls.ts'
 import type { Generator } from '../../src/prng.ts'
 
 /** Paths are strings with one character for each byte. */

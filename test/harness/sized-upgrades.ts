@@ -1,6 +1,6 @@
 /** Upgrades of one small class to itself, each with a bundle of a given size. */
 import { randomBytes } from 'node:crypto'
-import { createArchive } from '../../node/bundles/archive.ts'
+import { createArchive } from '../../node/peer/bundles/archive.ts'
 import { after } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
 import { type Envelope, parseEntry, signEntry } from '../../src/trust/signed-metadata.ts'

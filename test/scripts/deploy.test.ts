@@ -4,8 +4,8 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileS
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
-import { readConfiguration } from '../../node/config/configuration-loader.ts'
-import type { Configuration } from '../../node/config/settings.ts'
+import { readConfiguration } from '../../node/peer/config/configuration-loader.ts'
+import type { Configuration } from '../../node/peer/config/settings.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { serverProgramSchema } from '../../src/upgrade/server-recipe.ts'
 import { removeDirectory } from '../harness/removal.ts'
@@ -108,7 +108,7 @@ describe('the deployment files', () => {
       const path = join(directory, 'open.yaml')
       writeFileSync(path, 'data: data\nroot: root.json\ngateway: [Cart@1=127.0.0.1:80]\nadopt: [Cart]\n')
       chmodSync(path, 0o666)
-      const program = join(DEPLOY, '../../node/daemon/privileged-ports.ts')
+      const program = join(DEPLOY, '../../node/peer/gateway/privileged-ports.ts')
       const { status, stderr } = spawnSync(process.execPath, [program, path], { encoding: 'utf8' })
       assert.equal(status, 1)
       assert.match(stderr, /a user other than root can change/)

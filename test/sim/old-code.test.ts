@@ -1,7 +1,7 @@
 /** The verdict on old code that fails after a run of `migrateOnce`, on simulated hosts (SPEC L45). */
 
 import assert from 'node:assert/strict'
-import { describeRuns } from '../../node/operator/applications/migration-runs.ts'
+import { describeRuns } from '../../node/peer/status/applications/migration-runs.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
 import type { MigrationPlan, UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'

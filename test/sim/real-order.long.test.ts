@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { trySandbox } from '../../node/host/sandbox.ts'
+import { trySandbox } from '../../node/peer/processes/sandbox.ts'
 import { Simulator } from '../../sim/fleet/simulator.ts'
 import * as simulatedHashing from '../../sim/names.ts'
 import { compile } from '../../sim/scenario-file/compile.ts'

@@ -4,8 +4,8 @@ import { globSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { isExecutable } from '../../base/os/processes.ts'
 import { preferNode } from '../../library/program/named-node.ts'
-import { isExecutable } from '../../os/processes.ts'
 import type { ServiceFile } from './service-file.ts'
 
 const VERSION_MS = 20_000

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { getOrInsert } from '../../../src/caches.ts'
-import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { askGit, type Checkout, isRegular, listFromGit, listTree, readBlobs, resolveCommit, runGit } from './git.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 

@@ -6,8 +6,8 @@ import { hasCode, isSystemError } from '../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { findVolume } from '../../../src/upgrade/application/volumes.ts'
-import { stampOf } from '../../files/copied-files.ts'
-import { obstacle } from '../../os/system-errors.ts'
+import { stampOf } from '../../base/files/copied-files.ts'
+import { obstacle } from '../../base/os/system-errors.ts'
 import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/checks/secrets.ts'
 import {
   type FoundFile,

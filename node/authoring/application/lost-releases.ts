@@ -5,8 +5,8 @@
 import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED, MAX_WAYS } from '../../../src/upgrade/manifest.ts'
-import { START_HOLDER } from '../../operator/remedies/lost-code.ts'
-import { findLogged } from '../../operator/status/logged-versions.ts'
+import { START_HOLDER } from '../../peer/status/remedies/lost-code.ts'
+import { findLogged } from '../../peer/status/report/logged-versions.ts'
 import { isHandWritten, isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
 const hasPastCode = ({ upgrade: { past } }: ServiceVersion): boolean => past !== null && past !== 'subtype'

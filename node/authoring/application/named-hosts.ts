@@ -8,9 +8,9 @@ import {
   nameHosts,
   type PlannedRelease,
   warnOfUnnamed
-} from '../../operator/applications/first-hosts.ts'
-import { standingOf } from '../../operator/status/logged-standing.ts'
-import { namesIn } from '../../operator/status/peer-status.ts'
+} from '../../peer/status/applications/first-hosts.ts'
+import { standingOf } from '../../peer/status/report/logged-standing.ts'
+import { namesIn } from '../../peer/status/report/peer-status.ts'
 import type { ReleaseHistory } from './release-history.ts'
 
 export interface NamedHosts {

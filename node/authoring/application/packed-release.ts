@@ -8,8 +8,8 @@ import { hashSchema, versionSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
-import { MAX_EARLIER_IRREVERSIBLE, RECORD_FILE } from '../../bundles/release-record.ts'
-import { type RemoteUpgrade, readBundledFile } from '../../bundles/remote-upgrade.ts'
+import { MAX_EARLIER_IRREVERSIBLE, RECORD_FILE } from '../../peer/bundles/release-record.ts'
+import { type RemoteUpgrade, readBundledFile } from '../../peer/bundles/remote-upgrade.ts'
 
 const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
 

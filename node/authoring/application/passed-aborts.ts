@@ -3,11 +3,11 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED } from '../../../src/upgrade/manifest.ts'
-import { replaceVersion } from '../../operator/remedies/version-remedies.ts'
-import { listAborted } from '../../operator/rollout/upgrade-end.ts'
-import { listLoggedAfter } from '../../operator/status/logged-versions.ts'
-import { hasCoupledServices, nameOf } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
+import { replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
+import { listLoggedAfter } from '../../peer/status/report/logged-versions.ts'
+import { hasCoupledServices, nameOf } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../peer/status/report/status.ts'
+import { listAborted } from '../../peer/status/rollout/upgrade-end.ts'
 
 const namesOf = ({ classes }: LoggedUpgrade): string => classes.map(({ name }) => name).join(' and ')
 

@@ -12,10 +12,10 @@ import {
   findWrittenDescription
 } from '../../../src/upgrade/application/application-description.ts'
 import { archiveOf } from '../../../src/upgrade/module-names.ts'
-import { toEntries } from '../../bundles/archive-stages.ts'
-import { download, type RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
+import { namingFullDisk } from '../../base/os/system-errors.ts'
 import { ArchivedFiles, type ListedFile, openArchive } from '../../library/program/archived-files.ts'
-import { namingFullDisk } from '../../os/system-errors.ts'
+import { toEntries } from '../../peer/bundles/archive-stages.ts'
+import { download, type RemoteUpgrade } from '../../peer/bundles/remote-upgrade.ts'
 import { Checkout } from './git.ts'
 import { type Predecessor, promoteInitialFiles } from './initial-files.ts'
 import { platformOf } from './native-code.ts'

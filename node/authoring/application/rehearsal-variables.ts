@@ -1,6 +1,6 @@
 /** Keeps real secrets out of `rehearse.variables`, whose values every peer gets and keeps (SPEC U31). */
 import type { z } from 'zod'
-import { isNamedPassword, listPasswords } from '../../host/secret-parts.ts'
+import { isNamedPassword, listPasswords } from '../../peer/processes/secret-parts.ts'
 
 /** A made-up password has to say so, because it cannot be told from a real one. A switch may have a name such as BYPASS_CACHE. */
 const HARMLESS = /rehearsal|^(?:true|false|yes|no|on|off|\d?)$/i

@@ -8,9 +8,9 @@ import { writeFile } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { END_OF_TAR, encodeHeader, paddingFor } from '../../bundles/tar-blocks.ts'
+import { namingFullDisk } from '../../base/os/system-errors.ts'
 import type { FileList, ListedFile } from '../../library/program/archived-files.ts'
-import { namingFullDisk } from '../../os/system-errors.ts'
+import { END_OF_TAR, encodeHeader, paddingFor } from '../../peer/bundles/tar-blocks.ts'
 import type { ReleaseFile } from './release-files.ts'
 
 /** Fewer bytes are copied, because that costs less than depending on another bundle. */

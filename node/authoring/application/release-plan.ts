@@ -14,9 +14,9 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
-import { type HostWishes, nameHosts, type PlannedRelease } from '../../operator/applications/first-hosts.ts'
-import { nameRunHost } from '../../operator/applications/run-hosts.ts'
-import { toCommandWords } from '../../os/shell-line.ts'
+import { toCommandWords } from '../../base/os/shell-line.ts'
+import { type HostWishes, nameHosts, type PlannedRelease } from '../../peer/status/applications/first-hosts.ts'
+import { nameRunHost } from '../../peer/status/applications/run-hosts.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import type { Predecessor } from './initial-files.ts'

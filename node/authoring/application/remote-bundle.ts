@@ -1,9 +1,9 @@
 /** Reads single files of a bundle that the fleet has, and downloads only the pieces that hold them or their headers. */
 import { cached, memoize } from '../../../src/caches.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
-import { toEntries } from '../../bundles/archive-stages.ts'
-import type { RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import { decodeList, type FileList, listOf } from '../../library/program/archived-files.ts'
+import { toEntries } from '../../peer/bundles/archive-stages.ts'
+import type { RemoteUpgrade } from '../../peer/bundles/remote-upgrade.ts'
 
 export interface Range {
   offset: number

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { listAssetPaths } from '../../application/assets/asset-paths.ts'
+import { listAssetPaths } from '../../platform/applications/assets/asset-paths.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { ServiceFile } from './service-file.ts'
 

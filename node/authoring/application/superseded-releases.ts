@@ -8,10 +8,10 @@ import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { ServiceEvidence, VersionEvidence } from '../../../src/upgrade/standing/evidence.ts'
 import { foreseeRollbackTarget } from '../../../src/upgrade/standing/rollback-target.ts'
 import { findSuperseding, judgeVersion } from '../../../src/upgrade/standing/standing.ts'
-import { findLogged } from '../../operator/status/logged-versions.ts'
-import { isGone } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade } from '../../operator/status/status.ts'
-import { type Observed, readServiceEvidence } from '../../operator/status/status-evidence.ts'
+import { findLogged } from '../../peer/status/report/logged-versions.ts'
+import { isGone } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade } from '../../peer/status/report/status.ts'
+import { type Observed, readServiceEvidence } from '../../peer/status/report/status-evidence.ts'
 
 /** A host that has stopped its old version for a release commits that release, whatever is deployed meanwhile. */
 function isBeingInstalled({ peers }: Observed, object: string, version: number): boolean {

@@ -14,10 +14,10 @@ import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { calledObject } from '../../../src/versions/called-object.ts'
 import { versionsLike, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { sourceParts } from '../../bundles/source-parts.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
 import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
+import { sourceParts } from '../../peer/bundles/source-parts.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
 /** Wraps an error that a migration threw. */

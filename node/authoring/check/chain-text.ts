@@ -8,7 +8,7 @@ import { formatCount } from '../../../src/format.ts'
 import type { GroupEvidence } from '../../../src/spec/group/group-check.ts'
 import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { MethodEvidence } from '../../../src/spec/invisibility/invisibility.ts'
-import { table } from '../../os/text-layout.ts'
+import { table } from '../../base/os/text-layout.ts'
 import type { ChainReport } from './chain-check.ts'
 
 /** The findings that make `pack` and `check` fail. */

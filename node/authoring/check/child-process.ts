@@ -1,7 +1,7 @@
 /** Supervises the child process in which a check runs the author's code. Both kinds of check use this module. */
 import type { ChildProcess } from 'node:child_process'
-import { withProcesses } from '../../files/temporary-directories.ts'
-import { ended } from '../../os/process-exit.ts'
+import { withProcesses } from '../../base/files/temporary-directories.ts'
+import { ended } from '../../base/os/process-exit.ts'
 
 /** Receives the progress of a check. @param share the completed fraction, from 0 to 1 */
 export type Progress = (text: string, share: number) => void

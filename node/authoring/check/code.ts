@@ -5,8 +5,8 @@
 import { setTimeout } from 'node:timers/promises'
 import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import type { LinkPlan } from '../../host-protocol/host.ts'
-import { importDefault } from '../../runtime/object-runtime.ts'
+import type { LinkPlan } from '../../peer/process-protocol/host.ts'
+import { importDefault } from '../../peer/runtime/object-runtime.ts'
 import type { ClassPlan } from './check-input.ts'
 
 async function importClass<Link extends { module: string }>(link: Link) {

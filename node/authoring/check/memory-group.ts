@@ -5,7 +5,7 @@ import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import type { GroupMember, Value } from '../../../src/versions/author-api.ts'
 import type { ChainCall, OutwardCall } from '../../../src/versions/chain-interface.ts'
-import { memberOf } from '../../calls/router.ts'
+import { memberOf } from '../../peer/calls/router.ts'
 
 /** The code of one class, which all peers share. */
 export interface Lineage {

@@ -5,7 +5,7 @@ import type { CheckReport, PassReport } from '../../../src/spec/check.ts'
 import type { Droppable, Undecided } from '../../../src/spec/consistency/needed-refusals.ts'
 import { formatCall, type Line, type Violation } from '../../../src/spec/histories/steps.ts'
 import { argumentText } from '../../../src/spec/model/deep-equality.ts'
-import { table } from '../../os/text-layout.ts'
+import { table } from '../../base/os/text-layout.ts'
 import { type ClassReport, type Replay, shownLines, stepText, type Versions } from './report.ts'
 
 export function reportText(report: ClassReport, replay: string): string {

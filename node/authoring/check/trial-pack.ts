@@ -1,7 +1,7 @@
 /** Packs an upgrade with its rollback for `upstart check`, which has neither a root file nor keys. */
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { draftOptions, type FinishedUpgrade } from '../pack/pack.ts'
 import { packWithRollback } from '../pack/rollback/pack-rollback.ts'
 

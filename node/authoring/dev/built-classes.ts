@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import type { LinkPlan } from '../../host-protocol/host.ts'
+import type { LinkPlan } from '../../peer/process-protocol/host.ts'
 import {
   findUpgrade,
   isModule,

@@ -1,8 +1,8 @@
 /** Prepares real state for `upstart dev` by running the upgrade under development on a copy of that state. */
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { move } from '../../files/directories.ts'
-import { removeTree } from '../../files/removed-trees.ts'
+import { move } from '../../base/files/directories.ts'
+import { removeTree } from '../../base/files/removed-trees.ts'
 import { draftOptions, pack } from '../pack/pack.ts'
 import { rehearse } from '../rehearse/rehearse.ts'
 

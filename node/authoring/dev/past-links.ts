@@ -1,8 +1,8 @@
 /** The adapters that `upstart dev` runs for callers of older versions. */
 import { join } from 'node:path'
 import { getOrInsert } from '../../../src/caches.ts'
-import { chainLinks } from '../../host/chain-plan.ts'
-import type { LinkPlan } from '../../host-protocol/host.ts'
+import type { LinkPlan } from '../../peer/process-protocol/host.ts'
+import { chainLinks } from '../../peer/processes/chain-plan.ts'
 import { buildLog, type Parent, unpackUpgrade } from '../pack/parent-files.ts'
 import type { ClassInForce } from '../pack/rollback/former-code.ts'
 

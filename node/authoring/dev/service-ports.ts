@@ -4,8 +4,8 @@
  */
 import { pino } from 'pino'
 import { CallError } from '../../../src/errors.ts'
-import { type Gateway, openGateway } from '../../http/gateway/gateway.ts'
-import type { Route, Service } from '../../http/gateway/passthrough.ts'
+import { type Gateway, openGateway } from '../../peer/gateway/gateway.ts'
+import type { Route, Service } from '../../peer/gateway/passthrough.ts'
 import { PEER, type RunningClass } from './running-class.ts'
 
 export interface ServicePort {

@@ -1,7 +1,7 @@
 /** Compatibility with code that earlier releases packed (SPEC J3). */
 import { posix } from 'node:path'
-import { readEntry } from '../../bundles/upgrade-file.ts'
-import { hasRootMark, withoutRootMark } from '../../host-protocol/root-mark.ts'
+import { readEntry } from '../../peer/bundles/upgrade-file.ts'
+import { hasRootMark, withoutRootMark } from '../../peer/process-protocol/root-mark.ts'
 import { modulesOf } from './modules/author-modules.ts'
 import { bundledPath } from './modules/build.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'

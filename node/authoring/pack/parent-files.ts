@@ -4,8 +4,8 @@ import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
 import type { Ancestry } from '../../../src/upgrade/replacement.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
-import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
+import { unpackBundle } from '../../peer/bundles/archive.ts'
+import { openUpgradeFile, readEntry } from '../../peer/bundles/upgrade-file.ts'
 
 /** The entry of an upgrade file, with the path of that file. */
 export type Parent = Envelope<Manifest> & { path: string }

@@ -2,7 +2,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
+import { ROUTING_FILE, type RoutingFile, readSharing } from '../../peer/calls/sharing.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
 

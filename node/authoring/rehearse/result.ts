@@ -1,8 +1,8 @@
 /** The result that `upstart rehearse` prints for one object, and how it follows from the report of the engine (SPEC Q20). */
-import { HOST_DEFAULTS } from '../../host/options.ts'
-import { type Finding, isAboutResponses, type Moment, summarize } from '../../rehearsal/findings.ts'
-import type { RehearsalReport, RehearsedForm } from '../../rehearsal/report.ts'
-import { CONVERSION } from '../../rehearsal/stage.ts'
+import { HOST_DEFAULTS } from '../../peer/processes/options.ts'
+import { type Finding, isAboutResponses, type Moment, summarize } from '../../platform/rehearsal/findings.ts'
+import type { RehearsalReport, RehearsedForm } from '../../platform/rehearsal/report.ts'
+import { CONVERSION } from '../../platform/rehearsal/stage.ts'
 import type { RehearsedServer } from './server-rehearsal.ts'
 
 export interface PlayedRequests {

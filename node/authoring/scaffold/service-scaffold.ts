@@ -2,9 +2,9 @@
 import { basename } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { quoted } from '../../../src/shell-words.ts'
-import { isOwnHost } from '../../config/http-address.ts'
-import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../os/listening-ports.ts'
-import { toCommandWords } from '../../os/shell-line.ts'
+import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../base/os/listening-ports.ts'
+import { toCommandWords } from '../../base/os/shell-line.ts'
+import { isOwnHost } from '../../peer/config/http-address.ts'
 import { isInterpreter } from '../pack/programs/started-program.ts'
 import {
   dataElsewhere,

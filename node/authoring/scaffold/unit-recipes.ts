@@ -6,7 +6,7 @@ import { type Document, parseDocument, type Scalar, type YAMLMap } from 'yaml'
 import { z } from 'zod'
 import { HOOKS, type HookName, type ServerCommand } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
-import { PACKAGE_DIRECTORY } from '../../startup/package.ts'
+import { PACKAGE_DIRECTORY } from '../../base/startup/package.ts'
 
 const DIRECTORY = join(PACKAGE_DIRECTORY, 'examples/recipes')
 

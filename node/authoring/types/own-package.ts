@@ -25,7 +25,7 @@ export const BUNDLED_ENTRY_POINTS: Readonly<Record<string, string>> = {
 
 const TYPED = {
   ...AUTHOR_ENTRY_POINTS,
-  'upstart-peer/testing': 'node/testing/index',
+  'upstart-peer/testing': 'node/authoring/testing/index',
   'upstart-peer/node': 'node/index'
 }
 

@@ -5,8 +5,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { basename, dirname, join, relative, resolve } from 'node:path'
-import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
-import { classifyExit } from '../../os/exit.ts'
+import { withProcesses, withScratchDirectory } from '../../base/files/temporary-directories.ts'
+import { classifyExit } from '../../base/os/exit.ts'
 import { ENTRY_FILES, PACKAGE_ROOT } from './own-package.ts'
 
 export interface TypeReport {

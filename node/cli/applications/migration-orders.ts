@@ -11,13 +11,13 @@ import {
   listAwaitedRuns,
   listOpenRuns,
   listRunning
-} from '../../operator/applications/migration-runs.ts'
-import { chooseRunHost } from '../../operator/applications/run-hosts.ts'
-import type { RunStatus } from '../../operator/applications/run-status.ts'
-import { listHosted } from '../../operator/rollout/installations.ts'
-import { findEnd } from '../../operator/rollout/version-obstacles.ts'
-import { nameIn } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+} from '../../peer/status/applications/migration-runs.ts'
+import { chooseRunHost } from '../../peer/status/applications/run-hosts.ts'
+import type { RunStatus } from '../../peer/status/applications/run-status.ts'
+import { nameIn } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
+import { listHosted } from '../../peer/status/rollout/installations.ts'
+import { findEnd } from '../../peer/status/rollout/version-obstacles.ts'
 import { findPeer } from '../named-peer.ts'
 import { type CommandEffect, settledAnswer } from '../rollout/command-effect.ts'
 import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from '../rollout/statement.ts'

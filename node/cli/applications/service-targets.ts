@@ -2,11 +2,11 @@
 import { Refusal } from '../../../src/errors.ts'
 import { chooseHosts } from '../../authoring/application/release-hosts.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
-import { type FleetContext, type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
-import { openSecretsHost, type SecretsHost } from '../../fleet/secrets-host.ts'
-import { findMembers } from '../../operator/remedies/server-rollback.ts'
-import { nameOf } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
+import { nameOf } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
+import { type FleetContext, type FleetHost, peerOfHost } from '../context/context-file.ts'
+import { openSecretsHost, type SecretsHost } from './secrets/secrets-host.ts'
 
 export interface Target {
   name: string

@@ -19,7 +19,7 @@ import { withTrialPack } from '../../authoring/check/trial-pack.ts'
 import { findUpgrade } from '../../authoring/pack/modules/author-modules.ts'
 import type { FinishedUpgrade } from '../../authoring/pack/pack.ts'
 import { withRollback } from '../../authoring/pack/rollback/pack-rollback.ts'
-import { writeWhole } from '../../files/whole-file.ts'
+import { writeWhole } from '../../base/files/whole-file.ts'
 import type { Answer, Terminal } from '../command-output.ts'
 
 export interface CheckOptions {

@@ -11,7 +11,7 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findUndoing } from '../../authoring/pack/rollback/restored-class.ts'
-import { unwritable } from '../../os/system-errors.ts'
+import { unwritable } from '../../base/os/system-errors.ts'
 
 /**
  * Writes the new version.

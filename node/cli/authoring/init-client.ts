@@ -21,8 +21,8 @@ import {
 import { pythonClient } from '../../authoring/types/python-client.ts'
 import { pythonModuleName } from '../../authoring/types/python-names.ts'
 import { typescriptClient } from '../../authoring/types/typescript-client.ts'
-import { withScratchDirectory } from '../../files/temporary-directories.ts'
-import { unwritable } from '../../os/system-errors.ts'
+import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
+import { unwritable } from '../../base/os/system-errors.ts'
 import { type Answer, noteLines } from '../command-output.ts'
 import { type HistoryOptions, historyOfFleet, type InitRun } from './init-history.ts'
 

@@ -1,7 +1,7 @@
 /** Implements `upstart init --running --latest`, which puts the package versions that the hosts offer into the next recipe. */
 import { Refusal } from '../../../src/errors.ts'
 import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
-import { type PackageOffer, RemoteHost } from '../../fleet/remote-host.ts'
+import { type PackageOffer, RemoteHost } from '../../platform/hosts/remote-host.ts'
 import { findContext } from '../fleet-selection.ts'
 import { selectManaging } from './init-managed.ts'
 

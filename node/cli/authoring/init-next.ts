@@ -31,9 +31,9 @@ import {
 import { type NextServer, serverClasses, wayScript } from '../../authoring/scaffold/server-scaffold.ts'
 import { describeLack, findLackingHooks } from '../../authoring/scaffold/unit-recipes.ts'
 import { findPaths, type KnownUpgrades, nameEntry, type UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
-import { hasFailed, isRefusedRollback } from '../../operator/remedies/version-remedies.ts'
-import { findRemovedName } from '../../operator/rollout/upgrade-end.ts'
-import type { Status } from '../../operator/status/status.ts'
+import { hasFailed, isRefusedRollback } from '../../peer/status/remedies/version-remedies.ts'
+import type { Status } from '../../peer/status/report/status.ts'
+import { findRemovedName } from '../../peer/status/rollout/upgrade-end.ts'
 import type { BranchEntry } from './fleet-upgrades.ts'
 import { selectClasses } from './init-client.ts'
 import {

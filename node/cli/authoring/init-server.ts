@@ -34,7 +34,7 @@ import {
 import { variablesOf } from '../../authoring/scaffold/service-variables.ts'
 import { readStop } from '../../authoring/scaffold/stop-settings.ts'
 import { factsOfUnit } from '../../authoring/scaffold/unit-facts.ts'
-import { unlessUnreadable } from '../../os/processes.ts'
+import { unlessUnreadable } from '../../base/os/processes.ts'
 import type { Terminal } from '../command-output.ts'
 import { beginQuestions, completeService, type Described, type ServiceOptions } from './init-service.ts'
 

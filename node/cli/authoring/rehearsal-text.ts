@@ -2,7 +2,7 @@
 import { formatSome } from '../../../src/format.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
 import type { RehearsedServer } from '../../authoring/rehearse/server-rehearsal.ts'
-import { describeGaps, isStored } from '../../rehearsal/coverage.ts'
+import { describeGaps, isStored } from '../../platform/rehearsal/coverage.ts'
 import {
   declarationFor,
   describeSubject,
@@ -10,8 +10,8 @@ import {
   formatUnits,
   summarize,
   type Unit
-} from '../../rehearsal/findings.ts'
-import { describeCompared, type RehearsedForm } from '../../rehearsal/report.ts'
+} from '../../platform/rehearsal/findings.ts'
+import { describeCompared, type RehearsedForm } from '../../platform/rehearsal/report.ts'
 
 type Evidence = NonNullable<Rehearsal['evidence']>
 

@@ -7,7 +7,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { RehearsalInit } from '../../authoring/rehearse/rehearse.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
-import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import { defineCommand } from '../command.ts'
 import type { Answer, Terminal } from '../command-output.ts'
 import { collect, readBounded } from '../options.ts'
@@ -66,7 +66,7 @@ async function rehearseUpgrade(upgrade: string, options: RehearseOptions, termin
 
 /** Reads the recorded client requests, and the credentials that fill in their placeholders. */
 async function readRequests(path: string, credentials: string | undefined): Promise<RehearsalInit['requests']> {
-  const { parseRequests, placeholdersIn } = await import('../../http1/recorded-request.ts')
+  const { parseRequests, placeholdersIn } = await import('../../base/http/recorded-request.ts')
   const lines = await readBounded(
     path,
     MAX_RECORD_BYTES,

@@ -10,8 +10,8 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, type RemedyCommand, step } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { findUpgrade, readDefinition } from '../../authoring/pack/modules/author-modules.ts'
-import type { Hashed } from '../../bundles/rollback.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
+import type { Hashed } from '../../peer/bundles/rollback.ts'
+import { readEntry } from '../../peer/bundles/upgrade-file.ts'
 
 /** How many levels of subdirectories are searched. Two levels cover layouts such as `services/shop`. */
 const MAX_DEPTH = 2

@@ -3,8 +3,8 @@
  * keeps it on its own loopback interface, which the operator's browser reaches only through a tunnel.
  */
 import { formatCommand, system } from '../../../src/remedy.ts'
-import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
-import type { Status } from '../../operator/status/status.ts'
+import type { Status } from '../../peer/status/report/status.ts'
+import { type FleetHost, peerOfHost } from '../context/context-file.ts'
 import { guessHost, locateListener } from './service-urls.ts'
 
 /** The value of `http` in the configuration file that `host add` installs. */

@@ -5,11 +5,17 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
-import type { FleetContext } from '../../fleet/context-file.ts'
-import type { Architecture } from '../../fleet/host-archive.ts'
+import type { Architecture } from '../../platform/hosts/host-archive.ts'
 import type { SecretsOptions } from '../applications/secrets/secrets-plan.ts'
 import { defineCommand, type Invocation } from '../command.ts'
+import type { FleetContext } from '../context/context-file.ts'
+import type { DeployOptions } from '../deploy/deploy-delivery.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
+import type { AddOptions } from '../hosts/host-add.ts'
+import type { PatchOptions } from '../hosts/host-patch-checks.ts'
+import type { RemoveOptions } from '../hosts/host-remove.ts'
+import type { ReplaceOptions } from '../hosts/host-replace.ts'
+import type { HostOptions } from '../hosts/host-setup.ts'
 import {
   collect,
   milliseconds,
@@ -21,13 +27,7 @@ import {
   withFleet,
   withSigning
 } from '../options.ts'
-import type { DeployOptions } from './deploy/deploy-delivery.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
-import type { AddOptions } from './host/host-add.ts'
-import type { PatchOptions } from './host/host-patch-checks.ts'
-import type { RemoveOptions } from './host/host-remove.ts'
-import type { ReplaceOptions } from './host/host-replace.ts'
-import type { HostOptions } from './host/host-setup.ts'
 import type { RenewOptions } from './renew.ts'
 
 const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
@@ -89,7 +89,7 @@ export const fleetStopCommand = defineCommand({
   run: async (_, names, invocation) => {
     const context = requireContext(invocation, 'stopped')
     if (names.length === 0) return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
-    return await (await import('./practice/practice-power.ts')).stopPeers(invocation, context, names)
+    return await (await import('../practice/practice-power.ts')).stopPeers(invocation, context, names)
   }
 })
 
@@ -101,7 +101,7 @@ export const fleetStartCommand = defineCommand({
   answer: { name: '', started: 'names of the peers that were not running' },
   options: withPracticePeers,
   run: async (_, names, invocation) =>
-    (await import('./practice/practice-power.ts')).startPeers(invocation, requireContext(invocation, 'started'), names)
+    (await import('../practice/practice-power.ts')).startPeers(invocation, requireContext(invocation, 'started'), names)
 })
 
 export const renewCommand = defineCommand<RenewOptions>({
@@ -219,7 +219,7 @@ export const deployCommand = defineCommand<DeployOptions>({
       .addOption(waitOption('30m', 'maximum time to wait for the outcome'))
       .addOption(settleOption().hideHelp()),
   run: async (options, [directory], invocation) =>
-    (await import('./deploy/deploy.ts')).deploy(invocation, directory, options)
+    (await import('../deploy/deploy.ts')).deploy(invocation, directory, options)
 })
 
 export const secretsCommand = defineCommand<SecretsOptions>({
@@ -316,7 +316,7 @@ export const hostAddCommand = defineCommand<AddOptions>({
         'group of the new peers (default: the name of the fleet, with a number after every 64 hosts)'
       ),
   run: async (options, destinations, invocation) =>
-    (await import('./host/host-add.ts')).addHosts(invocation, destinations, options)
+    (await import('../hosts/host-add.ts')).addHosts(invocation, destinations, options)
 })
 
 export const hostSetCommand = defineCommand<HostOptions>({
@@ -342,7 +342,7 @@ export const hostSetCommand = defineCommand<HostOptions>({
         '[setting...]',
         'FLAG=VALUE for a flag of upstart-peer, such as relay=false; FLAG+=VALUE adds to a list, and FLAG= restores the default'
       ),
-  run: async (options, words, invocation) => (await import('./host/host-set.ts')).setHosts(invocation, words, options)
+  run: async (options, words, invocation) => (await import('../hosts/host-set.ts')).setHosts(invocation, words, options)
 })
 
 export const hostRemoveCommand = defineCommand<RemoveOptions>({
@@ -360,7 +360,7 @@ export const hostRemoveCommand = defineCommand<RemoveOptions>({
       .argument('<host>', 'name of the host')
       .option('--failed', 'exclude a peer that has failed permanently, without waiting for it to leave'),
   run: async (options, [name], invocation) =>
-    (await import('./host/host-remove.ts')).removeHost(invocation, name!, options)
+    (await import('../hosts/host-remove.ts')).removeHost(invocation, name!, options)
 })
 
 export const hostReplaceCommand = defineCommand<ReplaceOptions>({
@@ -385,7 +385,7 @@ export const hostReplaceCommand = defineCommand<ReplaceOptions>({
       .option('--accept-damaged-code', 'with --backup: leave out damaged code and caches, as "upstart restore" does')
       .option('--no-host-check', 'move the peer even if the new host seems to lack something that it needs'),
   run: async (options, [name, destination], invocation) =>
-    (await import('./host/host-replace.ts')).replaceHost(invocation, name!, destination!, options)
+    (await import('../hosts/host-replace.ts')).replaceHost(invocation, name!, destination!, options)
 })
 
 export const hostUpdateCommand = defineCommand<HostOptions>({
@@ -400,7 +400,7 @@ export const hostUpdateCommand = defineCommand<HostOptions>({
   changesFleet: true,
   options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)').addOption(archive()),
   run: async (options, names, invocation) =>
-    (await import('./host/host-update.ts')).updateHosts(invocation, names, options)
+    (await import('../hosts/host-update.ts')).updateHosts(invocation, names, options)
 })
 
 export const hostRebootCommand = defineCommand<HostOptions>({
@@ -415,7 +415,7 @@ export const hostRebootCommand = defineCommand<HostOptions>({
   changesFleet: true,
   options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)'),
   run: async (options, names, invocation) =>
-    (await import('./host/host-reboot.ts')).rebootHosts(invocation, names, options)
+    (await import('../hosts/host-reboot.ts')).rebootHosts(invocation, names, options)
 })
 
 export const hostPatchCommand = defineCommand<PatchOptions>({
@@ -451,7 +451,7 @@ export const hostPatchCommand = defineCommand<PatchOptions>({
         milliseconds
       ),
   run: async (options, names, invocation) =>
-    (await import('./host/host-patch.ts')).patchHosts(invocation, names, options)
+    (await import('../hosts/host-patch.ts')).patchHosts(invocation, names, options)
 })
 
 export const hostArchiveCommand = defineCommand<{ out: string; arch: Architecture }>({
@@ -468,5 +468,5 @@ export const hostArchiveCommand = defineCommand<{ out: string; arch: Architectur
     command
       .addOption(new Option('--arch <cpu>', 'CPU architecture of the hosts').choices(['x64', 'arm64']).default('x64'))
       .addOption(outOption('archive to write').default('upstart-peer.tar.gz')),
-  run: async (options, _, { terminal }) => (await import('./host/host-setup.ts')).writeArchive(terminal, options)
+  run: async (options, _, { terminal }) => (await import('../hosts/host-setup.ts')).writeArchive(terminal, options)
 })

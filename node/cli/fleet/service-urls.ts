@@ -1,10 +1,10 @@
 /** Finds the URLs at which clients reach the HTTP services of a fleet, for the results of `deploy` and `host set`. */
 import { formatSome } from '../../../src/format.ts'
-import { isOwnHost, placeOf } from '../../config/http-address.ts'
-import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
-import { isGone, nameOf } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
-import { formatAddress, isWildcard } from '../../os/listening-ports.ts'
+import { formatAddress, isWildcard } from '../../base/os/listening-ports.ts'
+import { isOwnHost, placeOf } from '../../peer/config/http-address.ts'
+import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
+import { type FleetHost, peerOfHost } from '../context/context-file.ts'
 
 export interface OpenListener {
   host: string

@@ -15,11 +15,11 @@ import {
 } from '../../../src/trust/signed-metadata.ts'
 import { rolesOf, type Trust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
-import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { writeWhole } from '../../files/whole-file.ts'
-import { generateKeyFiles } from '../../keys/operator-keys.ts'
-import { readPassphrase } from '../../keys/passphrase.ts'
-import { ofFile } from '../../os/system-errors.ts'
+import { writeWhole } from '../../base/files/whole-file.ts'
+import { ofFile } from '../../base/os/system-errors.ts'
+import { openUpgradeFile, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
+import { generateKeyFiles } from '../../peer/keys/operator-keys.ts'
+import { readPassphrase } from '../../peer/keys/passphrase.ts'
 import { COMMON, defineCommand } from '../command.ts'
 import { type Answer, printMessage, withNotes } from '../command-output.ts'
 import {
@@ -168,7 +168,7 @@ export const keygenCommand = defineCommand<{ encrypt?: true }>({
   run: async ({ encrypt = false }, [file], { terminal }) => {
     const made = await generateKeyFiles(file!, encrypt ? await readPassphrase(file!, true) : undefined)
     const note = encrypt ? 'encrypted' : 'keep it secret'
-    const { describeUnignored, excludeKeys } = await import('../../keys/work-tree.ts')
+    const { describeUnignored, excludeKeys } = await import('../../peer/keys/work-tree.ts')
     const unignored = excludeKeys([made.privatePath])[0] ?? (await describeUnignored(made.privatePath))
     if (unignored !== undefined) printMessage(terminal, `warning: ${unignored}`)
     return {

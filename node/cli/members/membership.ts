@@ -12,11 +12,11 @@ import { peerIdOf, publicKeyFromRaw } from '../../../src/trust/keys.ts'
 import { parseTicket, signTicket } from '../../../src/trust/signed-metadata.ts'
 import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
-import { writeWhole } from '../../files/whole-file.ts'
-import { readPublicKey } from '../../keys/operator-keys.ts'
-import { isFormerMember } from '../../operator/status/absent-hosts.ts'
-import { isGone, nameOf } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { writeWhole } from '../../base/files/whole-file.ts'
+import { readPublicKey } from '../../peer/keys/operator-keys.ts'
+import { isFormerMember } from '../../peer/status/report/absent-hosts.ts'
+import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { defineCommand } from '../command.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, fetchStatus, withConnection } from '../connection.ts'
@@ -118,7 +118,7 @@ async function excludeWithWarning(
   options: ExcludeOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  const { warnOfLastHost } = await import('../../operator/applications/unplaced-workers.ts')
+  const { warnOfLastHost } = await import('../../peer/status/applications/unplaced-workers.ts')
   const warnings: string[] = []
   const answer = await makeStatement(connect, options, async (status) => {
     const exclusion = await buildExclusion(name, options, status)
@@ -177,7 +177,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
       const trust = await connection.trust()
       if (trust.fleet !== known.fleet) throw new Refusal('WrongFleet', 'the peer belongs to another fleet')
       const status = await connection.status()
-      const { listRevocations } = await import('../../operator/status/history.ts')
+      const { listRevocations } = await import('../../peer/status/report/history.ts')
       const revoked = listRevocations(await connection.history(), peer)
       const notes: string[] = []
       const time = chooseSigningTime(status, notes)

@@ -9,9 +9,9 @@ import {
   type RosterStep,
   select
 } from '../../../src/statements/roster-steps.ts'
-import { readVoters } from '../../operator/health/lost-majority.ts'
-import { namesIn } from '../../operator/status/peer-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+import { readVoters } from '../../peer/status/health/lost-majority.ts'
+import { namesIn } from '../../peer/status/report/peer-status.ts'
+import type { Status } from '../../peer/status/report/status.ts'
 import type { Answer } from '../command-output.ts'
 import { type Connect, type Connection, withConnection } from '../connection.ts'
 import { type Content, makeStatement, type StatementOptions } from '../rollout/statement.ts'

@@ -5,9 +5,9 @@ import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
-import { countdown } from '../../host-protocol/deadlines.ts'
-import { offerAcceptance } from '../../operator/remedies/remedies.ts'
-import { nameOf } from '../../operator/status/peer-status.ts'
+import { countdown } from '../../peer/process-protocol/deadlines.ts'
+import { offerAcceptance } from '../../peer/status/remedies/remedies.ts'
+import { nameOf } from '../../peer/status/report/peer-status.ts'
 import {
   countUnlisted,
   formatCounts,
@@ -16,14 +16,14 @@ import {
   listRehearsals,
   RANK_NAMES,
   sortFindings
-} from '../../operator/status/rehearsal-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+} from '../../peer/status/report/rehearsal-status.ts'
+import type { Status } from '../../peer/status/report/status.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
-import { describeHalts } from '../fleet/deploy/rehearsal-verdict.ts'
+import { describeHalts } from '../deploy/rehearsal-verdict.ts'
+import { pollOutcome, type WaitOptions, waitForExpected } from '../monitoring/wait.ts'
 import { conflict } from '../options.ts'
 import { nameSet, remedyLines } from '../remedy-text.ts'
-import { pollOutcome, type WaitOptions, waitForExpected } from '../watching/wait.ts'
 import { checkTakes, settledAnswer } from './command-effect.ts'
 import {
   type Content,

@@ -12,12 +12,12 @@ import type { HostRemoval, RunOrder, RunStop, statementBodySchema } from '../../
 import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
-import { isRunHalted } from '../../operator/applications/migration-runs.ts'
-import { findNewestOf, replaceVersion } from '../../operator/remedies/version-remedies.ts'
-import { endOf, findStoppedRollback } from '../../operator/rollout/upgrade-end.ts'
-import { findEnd } from '../../operator/rollout/version-obstacles.ts'
-import { isAcceptable, isGone, nameIn, nameOf } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+import { isRunHalted } from '../../peer/status/applications/migration-runs.ts'
+import { findNewestOf, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
+import { isAcceptable, isGone, nameIn, nameOf } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
+import { endOf, findStoppedRollback } from '../../peer/status/rollout/upgrade-end.ts'
+import { findEnd } from '../../peer/status/rollout/version-obstacles.ts'
 import type { Answer } from '../command-output.ts'
 
 type Removal = { what: 'remove'; role: 'operator'; object: string }

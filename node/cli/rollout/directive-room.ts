@@ -1,8 +1,8 @@
 /** Checks the room for directives before one is sent (SPEC T18), because a peer of an earlier release cannot say that an update makes room. */
 import { refuseIfEarlierAreFull, refuseIfFull } from '../../../src/statements/directive-room.ts'
 import { DIRECTIVE_KINDS, type DirectiveBody, isKnownKind } from '../../../src/statements/statement.ts'
-import { isGone, nameIn } from '../../operator/status/peer-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+import { isGone, nameIn } from '../../peer/status/report/peer-status.ts'
+import type { Status } from '../../peer/status/report/status.ts'
 
 type Added = Pick<DirectiveBody, 'what' | 'role'>
 

@@ -3,7 +3,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { unrehearsedDatabaseId } from '../../../src/upgrade/peer-rehearsal.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
 import type { Answer, Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { conflict } from '../options.ts'

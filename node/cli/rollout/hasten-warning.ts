@@ -4,8 +4,8 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, ITS_HOST, upstart } from '../../../src/remedy.ts'
 import { isMeantFor } from '../../../src/schedule/selected-peers.ts'
 import { isAtLeast } from '../../authoring/application/release-hosts.ts'
-import { isGone, isPlacedElsewhere, namesIn } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
+import { isGone, isPlacedElsewhere, namesIn } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { askYesOrNo, printMessage, type Terminal } from '../command-output.ts'
 
 const UPDATE = advise('repair', 'update upstart-peer there first', upstart`host update`, ITS_HOST)

@@ -12,10 +12,10 @@ import { COMMAND_PARSERS, documentKind, type Envelope } from '../../../src/trust
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
-import { openUpgradeFile, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
-import type { Status } from '../../operator/status/status.ts'
-import { ofFile } from '../../os/system-errors.ts'
+import { ofFile } from '../../base/os/system-errors.ts'
+import { openUpgradeFile, type UpgradeFile, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
+import type { Status } from '../../peer/status/report/status.ts'
+import type { Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
 import { defineCommand } from '../command.ts'
 import { type Answer, type Terminal, withNotes } from '../command-output.ts'
 import {
@@ -260,7 +260,7 @@ export async function fetchUpgrade(
   const trust = await connection.trust()
   trust.openEntry(bytes)
   // This is loaded on demand, because only downloads need it.
-  const { withUnfinishedFile } = await import('../../files/temporary-directories.ts')
+  const { withUnfinishedFile } = await import('../../base/files/temporary-directories.ts')
   const bundle = streamBundle(upgrade, terminal)
   await withUnfinishedFile(`${path}.partial`, () => writeUpgradeFile(path, bytes, bundle, content.bundle.length))
   await verifyUpgradeFile(path)

@@ -2,12 +2,12 @@
 
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
-import { isMisplacedOn, nameIn, runsInPlace } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { isMisplacedOn, nameIn, runsInPlace } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
+import { pollOutcome, type Reading } from '../monitoring/wait.ts'
 import { findPeer } from '../named-peer.ts'
-import { pollOutcome, type Reading } from '../watching/wait.ts'
 import { findObject, type RemoveOptions } from './remove.ts'
 import { makeStatement } from './statement.ts'
 

@@ -13,9 +13,9 @@ import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overl
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { findCase } from '../../operator/health/fleet-health.ts'
-import { suspectPatch } from '../../operator/remedies/patch-remedies.ts'
-import { hostOf, seeOutput } from '../../operator/remedies/peer-remedies.ts'
+import { findCase } from '../../peer/status/health/fleet-health.ts'
+import { suspectPatch } from '../../peer/status/remedies/patch-remedies.ts'
+import { hostOf, seeOutput } from '../../peer/status/remedies/peer-remedies.ts'
 import {
   findRepairObstacle,
   forceMember,
@@ -23,12 +23,20 @@ import {
   listUncorrected,
   runsServer,
   skipsPermit
-} from '../../operator/remedies/repairs.ts'
-import { findMembers } from '../../operator/remedies/server-rollback.ts'
-import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/rollout/peer-obstacles.ts'
-import { isDown, isSwitching, listWorkers, nameIn, nameOf, namer, namesIn } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
-import { isAwayAsPlanned } from '../../operator/status/turns.ts'
+} from '../../peer/status/remedies/repairs.ts'
+import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
+import {
+  isDown,
+  isSwitching,
+  listWorkers,
+  nameIn,
+  nameOf,
+  namer,
+  namesIn
+} from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
+import { isAwayAsPlanned } from '../../peer/status/report/turns.ts'
+import { findRosterObstacles, findUnreachable, type Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
 import type { PeerLine } from '../peer-progress.ts'
 import { RestartWatch } from './restart-watch.ts'
 

@@ -6,9 +6,9 @@
  * the correction. Neither does a fault during a member's turn, which may have caused that fault or may cure it.
  */
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
-import { findOutage, type Obstacle } from '../../operator/rollout/peer-obstacles.ts'
-import { isGone, isSwitching } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { isGone, isSwitching } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
+import { findOutage, type Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
 
 /** The first crash may be that of a process from before the command. The second shows that a new process does not help. */
 const NEW_CRASHES = 2

@@ -4,10 +4,10 @@
  */
 import type { ReportedListener } from '../../../src/overlay/protocol/annex.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { unobservedIn } from '../../operator/health/unobserved.ts'
-import { findNewestInUse, isRemoved } from '../../operator/rollout/upgrade-end.ts'
-import { isGone, nameIn, namesIn } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+import { unobservedIn } from '../../peer/status/health/unobserved.ts'
+import { isGone, nameIn, namesIn } from '../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
+import { findNewestInUse, isRemoved } from '../../peer/status/rollout/upgrade-end.ts'
 
 /** Retirement is not recommended for a version that was called within this time. */
 const UNUSED_MS = 24 * 3_600_000

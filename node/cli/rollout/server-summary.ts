@@ -5,9 +5,9 @@ import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeMarkers, decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { findMembers } from '../../operator/remedies/server-rollback.ts'
-import { nameOf, namesIn } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
+import { nameOf, namesIn } from '../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 
 const UNDO_RULES = {
   never: 'it cannot be undone',

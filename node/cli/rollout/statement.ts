@@ -24,9 +24,9 @@ import {
 } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
-import { writeWhole } from '../../files/whole-file.ts'
-import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
-import type { Status } from '../../operator/status/status.ts'
+import { writeWhole } from '../../base/files/whole-file.ts'
+import { type KeyNames, keyNamesFor } from '../../peer/keys/key-names.ts'
+import type { Status } from '../../peer/status/report/status.ts'
 import { type CommandDefinition, defineCommand } from '../command.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import {

@@ -1,6 +1,6 @@
 /** Registers the commands for planned stops: `restart` for a service, and `maintain` for a host (SPEC X21 to X24). */
 import { defineCommand } from '../command.ts'
-import type { MaintainOptions } from '../local/maintain.ts'
+import type { MaintainOptions } from '../on-host/maintain.ts'
 import { dataOption, intervalOption, waitOption, withFleet, withSigning } from '../options.ts'
 import type { RestartOptions } from './restart.ts'
 
@@ -81,5 +81,6 @@ export const maintainCommand = defineCommand<MaintainOptions>({
       .option('--wait', 'without a command: only wait until the turn of this host is over, for example after a reboot')
       .option('--no-wait', 'exit when the command has exited; the peer keeps the turn until its services are ready')
       .option('--end', 'declare the work done, if the reboot was cancelled or "upstart maintain" was killed'),
-  run: async (options, words, { terminal }) => (await import('../local/maintain.ts')).maintain(words, options, terminal)
+  run: async (options, words, { terminal }) =>
+    (await import('../on-host/maintain.ts')).maintain(words, options, terminal)
 })

@@ -8,8 +8,8 @@ import { join } from 'node:path'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
 import { isFormMark } from '../../../src/versions/form-methods.ts'
 import { KEEPS_STATE } from '../../../src/versions/kept-state.ts'
-import { move } from '../../files/directories.ts'
-import { removeTreeSync } from '../../files/removed-trees.ts'
+import { move } from '../../base/files/directories.ts'
+import { removeTreeSync } from '../../base/files/removed-trees.ts'
 
 /** Whether the state has a directory. An in-memory state has none, and throws if its `directory` is read. */
 export const hasDirectory = (link: LinkState): boolean => Object.keys(link).includes('directory')

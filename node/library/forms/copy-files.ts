@@ -1,7 +1,7 @@
 /** The 'upstart-peer/files' entry point, which lets migrations use the peer's own file copier (SPEC H8). */
 import type { LinkState } from '../../../src/versions/author-api.ts'
 import { HOST_COPIER, type WithCopier } from '../../../src/versions/host-copier.ts'
-import { copyInto } from '../../files/mirror.ts'
+import { copyInto } from '../../base/files/mirror.ts'
 import { hasDirectory } from './adapter-state.ts'
 
 /**

@@ -10,8 +10,8 @@ import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { type Header, extract as tarExtract } from 'tar-stream'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
-import { type Part, PartsHash, partsOf, readPart } from '../../files/file-contents.ts'
-import { HeldFile } from '../../files/held-directory.ts'
+import { type Part, PartsHash, partsOf, readPart } from '../../base/files/file-contents.ts'
+import { HeldFile } from '../../base/files/held-directory.ts'
 
 export const listOf = (archive: string): string => `${archive}.list`
 export const originOf = (archive: string): string => `${archive}.origin`

@@ -1,6 +1,6 @@
 /** Converts the body of a response or a request for an adapter, and keeps the rest of the message as it was (SPEC Y33). */
 import type { CompressCallback } from 'node:zlib'
-import { BytesBody } from '../../http1/message.ts'
+import { BytesBody } from '../../base/http/message.ts'
 import { parseFields, restoreFields } from './form-fields.ts'
 import { charsetOf, type DecodedJson, decodeJson, encodeJson } from './json-charset.ts'
 import { JsonSources } from './json-sources.ts'

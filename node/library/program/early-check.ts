@@ -1,8 +1,8 @@
 /** Looks for the program of an object or a migration, and for its interpreter, while the old version is still serving. */
 import { isAbsolute, join } from 'node:path'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
-import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../os/program-lookup.ts'
-import { findNeededPrograms } from '../../os/shell-line.ts'
+import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../base/os/program-lookup.ts'
+import { findNeededPrograms } from '../../base/os/shell-line.ts'
 import type { WithVariables } from './host-variables.ts'
 import { variablesWithNode } from './named-node.ts'
 import { PATH } from './process.ts'

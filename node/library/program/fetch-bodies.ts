@@ -1,5 +1,5 @@
 /** Converts between this project's HTTP bodies and the bodies of the Fetch API's `Request` and `Response`. */
-import { type Body, BytesBody } from '../../http1/message.ts'
+import { type Body, BytesBody } from '../../base/http/message.ts'
 
 /**
  * Maps a stream to the body that it was created from. If user code forwards the stream untouched, the original body is sent

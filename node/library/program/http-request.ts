@@ -1,8 +1,8 @@
 /** Sends HTTP requests to a hosted program. They are either method calls or client requests that are forwarded unchanged (Y8). */
 import { CallError } from '../../../src/errors.ts'
-import { BytesBody, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
-import { connectTo, type ServiceAddress } from '../../http1/service-address.ts'
-import { ServiceConnection } from '../../http1/service-connection.ts'
+import { BytesBody, type HttpRequest, type HttpResponse } from '../../base/http/message.ts'
+import { connectTo, type ServiceAddress } from '../../base/http/service-address.ts'
+import { ServiceConnection } from '../../base/http/service-connection.ts'
 import { ReusedConnections } from './reused-connections.ts'
 
 /** The maximum size of a response, which is the size limit of a call. */

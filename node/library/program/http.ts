@@ -1,9 +1,9 @@
 /** The 'upstart-peer/http' entry point, which provides the base class for adapters of HTTP services. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { SimulationContext, Value } from '../../../src/versions/author-api.ts'
-import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
-import type { Respond } from '../../http1/request-connection.ts'
-import { forward, HttpTunnels, type Step } from '../../http1/tunnel.ts'
+import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../base/http/message.ts'
+import type { Respond } from '../../base/http/request-connection.ts'
+import { forward, HttpTunnels, type Step } from '../../base/http/tunnel.ts'
 import { fetchConverted, withForm, withJson } from './converted-bodies.ts'
 import { bodyOf, wholeIfOneChunk } from './fetch-bodies.ts'
 import { replaceResponseJson } from './json-response.ts'

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import { familyOf, tasksOf, unlessGone } from '../../os/processes.ts'
+import { familyOf, tasksOf, unlessGone } from '../../base/os/processes.ts'
 
 const POLL_MS = 2
 /** Matches a thread that is running, waiting for the disk, or paused by its CPU limit. */

@@ -8,8 +8,8 @@
 import { existsSync, lstatSync, readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
-import { sha256OfFile } from '../../files/file-contents.ts'
-import { writeAtomically } from '../../files/whole-file.ts'
+import { sha256OfFile } from '../../base/files/file-contents.ts'
+import { writeAtomically } from '../../base/files/whole-file.ts'
 
 /** The name of the record in the service's directory. */
 export const RECORD = '.upstart-files.json'

@@ -20,11 +20,11 @@ import { copyFile, cp, link, lstat, mkdir, readdir, symlink, writeFile } from 'n
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract } from 'tar-stream'
-import { move, moveDurably } from '../../files/directories.ts'
-import { partsOf, readPart } from '../../files/file-contents.ts'
-import { syncNow, syncOne } from '../../files/file-sync.ts'
-import { HeldFile } from '../../files/held-directory.ts'
-import { removeFile, removeIfEmpty, removeTree } from '../../files/removed-trees.ts'
+import { move, moveDurably } from '../../base/files/directories.ts'
+import { partsOf, readPart } from '../../base/files/file-contents.ts'
+import { syncNow, syncOne } from '../../base/files/file-sync.ts'
+import { HeldFile } from '../../base/files/held-directory.ts'
+import { removeFile, removeIfEmpty, removeTree } from '../../base/files/removed-trees.ts'
 import { type ArchivedFiles, listOf, locateArchive, openArchive } from './archived-files.ts'
 import {
   describeInstallation,

@@ -2,7 +2,7 @@
  * A `Response.json` for code that handles client requests. It writes what `response.json()` has read as the service wrote it (SPEC
  * Y33). It is also faster, because the built-in version creates a stream, which takes longer than forwarding the entire request.
  */
-import { BytesBody } from '../../http1/message.ts'
+import { BytesBody } from '../../base/http/message.ts'
 import { currentSources } from './json-sources.ts'
 import { PassedResponse } from './passed-response.ts'
 

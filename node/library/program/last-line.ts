@@ -1,6 +1,6 @@
 /** Describes the exit of a command with the line of its output that states the cause. */
-import { type PrintedLine, quoteCause } from '../../os/cause-lines.ts'
-import type { Exit } from '../../os/exit.ts'
+import { type PrintedLine, quoteCause } from '../../base/os/cause-lines.ts'
+import type { Exit } from '../../base/os/exit.ts'
 
 /** An error may be followed by a long stack, and by the stacks of other workers. */
 const KEPT_LINES = 300

@@ -2,8 +2,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Server } from 'node:http'
 import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'
-import { createServer } from '../../http1/node-http.ts'
-import { refusedProblem, sendProblem } from '../../http1/problem.ts'
+import { createServer } from '../../base/http/node-http.ts'
+import { refusedProblem, sendProblem } from '../../base/http/problem.ts'
 import { disconnectSignal, performCall, readBody } from './http-call.ts'
 
 /** Runs a function in the async context of a call that the program is handling. */

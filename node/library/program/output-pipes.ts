@@ -10,8 +10,8 @@ import { closeSync, constants, existsSync, mkdtempSync, openSync } from 'node:fs
 import { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { removeTreeSync } from '../../files/removed-trees.ts'
-import { findProgram, runProgram } from '../../os/processes.ts'
+import { removeTreeSync } from '../../base/files/removed-trees.ts'
+import { findProgram, runProgram } from '../../base/os/processes.ts'
 
 /** Linux's O_PATH, which Node does not export. */
 const O_PATH = 0o10000000

@@ -1,5 +1,5 @@
 /** The `Response` that a simulation object receives from the adjacent version. */
-import { type Body, bytesOf, type HttpResponse } from '../../http1/message.ts'
+import { type Body, bytesOf, type HttpResponse } from '../../base/http/message.ts'
 import { contentOf, received } from './fetch-bodies.ts'
 import { currentSources } from './json-sources.ts'
 

@@ -4,7 +4,14 @@
  * different signals, and only to its shell, so it gets none and exits after its command. Linux only.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { catches, ignores, isLauncher, isScriptRunner, isShell, signalIfPermitted } from '../../os/process-signals.ts'
+import {
+  catches,
+  ignores,
+  isLauncher,
+  isScriptRunner,
+  isShell,
+  signalIfPermitted
+} from '../../base/os/process-signals.ts'
 import {
   childrenOf,
   familyOf,
@@ -13,8 +20,8 @@ import {
   readProcessFile,
   readProcessLink,
   statusOf
-} from '../../os/processes.ts'
-import { isAtLimit } from '../../os/system-errors.ts'
+} from '../../base/os/processes.ts'
+import { isAtLimit } from '../../base/os/system-errors.ts'
 import { awaitStartedCommands, observeTrap } from './shell-trap.ts'
 
 /** The pause between two looks is this share of the time so far, because a web process exits at once and a job may take an hour. */

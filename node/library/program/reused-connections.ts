@@ -3,9 +3,9 @@
  * program may close an idle connection at any moment, and nobody could then tell whether it had read the request.
  */
 import type { Socket } from 'node:net'
-import { type HttpRequest, type HttpResponse, signalOf } from '../../http1/message.ts'
-import type { OnRead } from '../../http1/reused-buffer.ts'
-import { type ConnectionOwner, ServiceConnection, StaleConnection } from '../../http1/service-connection.ts'
+import { type HttpRequest, type HttpResponse, signalOf } from '../../base/http/message.ts'
+import type { OnRead } from '../../base/http/reused-buffer.ts'
+import { type ConnectionOwner, ServiceConnection, StaleConnection } from '../../base/http/service-connection.ts'
 
 /** An idle connection is closed after this time, which is shorter than the usual keep-alive timeout of services. */
 const IDLE_MS = 1_000

@@ -2,7 +2,7 @@
  * Converts a client's request to the `Request` that a simulation object receives. It also does the reverse
  * conversion when the simulation object passes a `Request` to the adjacent version.
  */
-import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../http1/message.ts'
+import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../base/http/message.ts'
 import { bodyOf, contentOf, received, wholeIfOneChunk } from './fetch-bodies.ts'
 import { restoreFields } from './form-fields.ts'
 

@@ -7,7 +7,7 @@
  */
 import type { ObjectContext, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
-import type { Step } from '../../http1/tunnel.ts'
+import type { Step } from '../../base/http/tunnel.ts'
 
 /**
  * Asks whether a link, or any link closer to the current object, runs the same code as one of `versions`. Any response other

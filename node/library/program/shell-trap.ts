@@ -5,8 +5,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { STOP_SIGNALS } from '../../../src/upgrade/stop-signals.ts'
-import { isLauncher, isPending, isShell, signalIfPermitted } from '../../os/process-signals.ts'
-import { childrenOf, isEnding, isStopped, statusOf } from '../../os/processes.ts'
+import { isLauncher, isPending, isShell, signalIfPermitted } from '../../base/os/process-signals.ts'
+import { childrenOf, isEnding, isStopped, statusOf } from '../../base/os/processes.ts'
 
 const POLL_MS = 2
 /** How long a process on a busy host may take to react to a signal. */

@@ -2,7 +2,7 @@
 import { fstatSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import { openReadable } from '../../files/held-directory.ts'
+import { openReadable } from '../../base/files/held-directory.ts'
 import { parentsOf, statusOf } from './installation-record.ts'
 
 /** The name of the record in the application's directory. It is a released format. */

@@ -1,8 +1,8 @@
 /** A practice fleet in the directory of an application. It is operated only through the `upstart` command of one checkout. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { FleetContext } from '../../../node/fleet/context-file.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import { FleetContext } from '../../../node/cli/context/context-file.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { unlessCode } from '../../../src/error-codes.ts'
 import type { Project } from './project.ts'
 import type { Exit } from './shell.ts'

@@ -3,8 +3,8 @@
  * so that the later steps of the life are still observed.
  */
 import { writeFileSync } from 'node:fs'
-import { listGaps } from '../../../node/cli/fleet/deploy/rehearsal-verdict.ts'
-import { listHalting, listOpenFindings, listRehearsals } from '../../../node/operator/status/rehearsal-status.ts'
+import { listGaps } from '../../../node/cli/deploy/rehearsal-verdict.ts'
+import { listHalting, listOpenFindings, listRehearsals } from '../../../node/peer/status/report/rehearsal-status.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { Client, type Write } from './client.ts'
 import type { Driver, Obstacle } from './driver.ts'

@@ -10,7 +10,7 @@
 import { parseArgs } from 'node:util'
 import { Hall } from '../../../examples/seats/page.ts'
 import Seats from '../../../examples/seats/v1/seats.ts'
-import { createTestGroup, type TestPeer } from '../../../node/testing/index.ts'
+import { createTestGroup, type TestPeer } from '../../../node/authoring/testing/index.ts'
 
 const { values } = parseArgs({
   options: {

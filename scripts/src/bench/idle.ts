@@ -10,7 +10,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { familyOf } from '../../../node/os/processes.ts'
+import { familyOf } from '../../../node/base/os/processes.ts'
 import { allAt, FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { Worker } from '../../../test/harness/worker.ts'
 

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { Worker } from '../../../test/harness/worker.ts'
-import { ask, BOUND_MS, Site, Traffic, useJournal } from '../../../test/node/daemon/rehearsal/site.ts'
+import { ask, BOUND_MS, Site, Traffic, useJournal } from '../../../test/node/platform/rehearsal/daemon/site.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atLeast, atMost, printed, type Row } from './calls/table.ts'
 
@@ -41,7 +41,7 @@ async function measureSampling(site: Site): Promise<Row[]> {
   const plain = await freePort()
   await site.start('a', ['--proxy', `Service@1=127.0.0.1:${sampled}`], await copySources(site, 'sampled'))
   const withoutSampling = await copySources(site, 'plain')
-  await site.edit('plain/node/daemon/calls/http-routes.ts', 'tapRequest(sample, called, head)', 'undefined')
+  await site.edit('plain/node/peer/daemon/calls/http-routes.ts', 'tapRequest(sample, called, head)', 'undefined')
   await site.start('b', ['--proxy', `Service@1=127.0.0.1:${plain}`], withoutSampling)
   await site.upstart('pack --no-check -o service.upgrade', 0, join(import.meta.dirname, 'http/service1'))
   await site.upstart('inject service.upgrade')

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
-import { SqlitePeer, type Waits } from '../../../test/node/sqlite/sqlite-peer.ts'
+import { SqlitePeer, type Waits } from '../../../test/node/base/sqlite/sqlite-peer.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atMost, printed, type Row } from './calls/table.ts'
 

@@ -1,6 +1,6 @@
 /** The checkout whose peers and commands an episode runs. The operator and the laws always come from this checkout. */
 import { join } from 'node:path'
-import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
+import { PACKAGE_DIRECTORY } from '../../../node/base/startup/package.ts'
 
 export const CHECKOUT_VARIABLE = 'CHAOS_CHECKOUT'
 export const CHECKOUT = process.env[CHECKOUT_VARIABLE] ?? PACKAGE_DIRECTORY

@@ -5,11 +5,11 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
+import type * as Package from '../../../node/base/startup/package.ts'
 import type * as CommandLine from '../../../node/cli/command-line.ts'
 import type { Connect, Connection } from '../../../node/cli/connection.ts'
 import type * as Client from '../../../node/client.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
-import type * as Package from '../../../node/startup/package.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { CHECKOUT, importFromCheckout } from './checkout.ts'
 import { type CommandResult, judgeCommand } from './command-law.ts'
@@ -19,7 +19,7 @@ import type { Trace } from './trace.ts'
 
 const { run } = await importFromCheckout<typeof CommandLine>('node/cli/command-line.ts')
 const { createClient } = await importFromCheckout<typeof Client>('node/client.ts')
-const { RELEASE } = await importFromCheckout<typeof Package>('node/startup/package.ts')
+const { RELEASE } = await importFromCheckout<typeof Package>('node/base/startup/package.ts')
 
 /** This is far more than the time limits that the operator passes with `--for`. */
 const HANG_MS = 150_000

@@ -1,8 +1,8 @@
 /** The hosts of an episode. Each has a real peer with a configuration file, and a loopback port for each service. */
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { loadPeerKey } from '../../../node/keys/peer-key.ts'
-import { ownDirectory } from '../../../node/store/data-directory.ts'
+import { loadPeerKey } from '../../../node/peer/keys/peer-key.ts'
+import { ownDirectory } from '../../../node/peer/store/data-directory.ts'
 import { type Daemon, Daemons, freePort } from '../../../test/harness/daemons.ts'
 import { CHECKOUT } from './checkout.ts'
 import { NODE_FLAGS, type Service } from './episode.ts'

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import type { Remedy } from '../../../src/remedy.ts'
 import { APPLICATION_DIRECTORY, isCorrection, SERVICE_DIRECTORY } from './author.ts'
 import { type Code, MEMBERS, type Service, type Step } from './episode.ts'

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { type Episode, SERVICES, type Service } from './episode.ts'
 import { Operator } from './operator.ts'
 import { conclude } from './outcome.ts'

@@ -2,7 +2,7 @@
  * Judges laws 3 and 4, once the faults have stopped. The status must report a problem whenever something is stuck, and none whose
  * cause is over. Its remedies alone must lead to a healthy fleet.
  */
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { Breach } from './breach.ts'
 
 /** The number of looks for which the operator awaits progress, and that number if the status says that the fleet is moving. */

@@ -4,9 +4,9 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
-import { readLoss } from '../../../node/store/rescue-files.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
+import { readLoss } from '../../../node/peer/store/rescue-files.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { SERVICE_DIRECTORY } from './author.ts'
 import type { Breach } from './breach.ts'

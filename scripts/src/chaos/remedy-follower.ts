@@ -4,8 +4,8 @@
  */
 import { globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import { isCorrection } from './author.ts'
 import { configurationOf, type Host, isUp } from './hosts.ts'

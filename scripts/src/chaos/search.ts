@@ -5,8 +5,8 @@ import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSyn
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { SPEED_VARIABLE } from '../../../node/config/test-speed.ts'
-import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
+import { PACKAGE_DIRECTORY } from '../../../node/base/startup/package.ts'
+import { SPEED_VARIABLE } from '../../../node/peer/config/test-speed.ts'
 import type { ApplicationEpisode } from './applications/episode.ts'
 import { CHECKOUT_VARIABLE } from './checkout.ts'
 import { type Episode as GroupEpisode, NODE_FLAGS, SPEED } from './episode.ts'
@@ -17,8 +17,11 @@ export type Episode = GroupEpisode | ApplicationEpisode
 
 const COMPILED = join(PACKAGE_DIRECTORY, 'node_modules/.compiled')
 
-/** The flags with which Node loads a checkout's libraries quickly (`node/startup/loading.ts`). */
-const loadingOf = (checkout: string): string[] => ['--import', join(checkout, 'node/startup/bundled-dependencies.ts')]
+/** The flags with which Node loads a checkout's libraries quickly (`node/base/startup/loading.ts`). */
+const loadingOf = (checkout: string): string[] => [
+  '--import',
+  join(checkout, 'node/base/startup/bundled-dependencies.ts')
+]
 
 export interface SearchInit {
   jobs: number
@@ -102,7 +105,7 @@ async function examine(episode: Episode, { out, checkout, shrinkRuns, say }: Sea
 /** A sandboxed process cannot fill its compile cache, and one missing module makes it load Node's type stripper for half a second. */
 function compileLazyModules(checkout: string): void {
   // A checkout of an earlier release has the same modules in other folders.
-  const modules = globSync('node/{rehearsal/**/inspection,runtime/thrown-errors}.ts', { cwd: checkout })
+  const modules = globSync('node/**/{inspection,thrown-errors}.ts', { cwd: checkout })
   const imports = modules.flatMap((module) => ['--import', join(checkout, module)])
   execFileSync(process.execPath, [...loadingOf(checkout), ...imports, '--eval', '0'], {
     env: { NODE_COMPILE_CACHE: join(COMPILED, 'daemons/hosted') }

@@ -1,5 +1,5 @@
 /** Judges one clause of law 3: if a service has responded to no client for a minute, the status does not say that nothing is wrong. */
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { saysNothingIsWrong } from '../swarm/reassurance.ts'
 import type { Breach } from './breach.ts'
 import type { ServiceClient } from './clients.ts'

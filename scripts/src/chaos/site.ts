@@ -1,7 +1,7 @@
 /** Everything that an episode works with, in the current directory: the hosts, the clients, the author and the command line. */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { APPLICATION_DIRECTORY, Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
 import { ServiceClient } from './clients.ts'

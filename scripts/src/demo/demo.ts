@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { AnsweredCount } from '../../../node/operator/status/status.ts'
+import type { AnsweredCount } from '../../../node/peer/status/report/status.ts'
 import { Generator } from '../../../src/prng.ts'
 import { Audit, runs } from '../../../test/harness/audit.ts'
 import { type DaemonInit, Daemons } from '../../../test/harness/daemons.ts'

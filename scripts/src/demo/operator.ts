@@ -2,10 +2,10 @@
 import { mkdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { RELEASE } from '../../../node/base/startup/package.ts'
 import { run } from '../../../node/cli/command-line.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { type Credentials, createClient } from '../../../node/client.ts'
-import { RELEASE } from '../../../node/startup/package.ts'
 import type { Member } from '../../../test/harness/audit.ts'
 
 const EXAMPLE = fileURLToPath(new URL('../../../examples/kv/', import.meta.url))

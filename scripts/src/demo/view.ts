@@ -1,7 +1,7 @@
 /** Output of the demo: a picture that is redrawn on a terminal, a line for every change in a pipe. */
 import { styleText } from 'node:util'
 import { createLogUpdate } from 'log-update'
-import type { ObjectStatus } from '../../../node/operator/status/status.ts'
+import type { ObjectStatus } from '../../../node/peer/status/report/status.ts'
 import type { Seen, State } from '../../../test/harness/audit.ts'
 import type { Progress } from './clients.ts'
 

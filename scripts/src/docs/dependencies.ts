@@ -34,7 +34,7 @@ interface Dependency {
 
 /** Returns the packages that the dashboard imports. The build compiles them into the dashboard, so they are shipped too. */
 function dashboardPackages(): Set<string> {
-  const sources = globSync('node/http/page/*.{ts,tsx,css}', { cwd: ROOT })
+  const sources = globSync('node/peer/dashboard/page/*.{ts,tsx,css}', { cwd: ROOT })
   const text = sources.map((file) => readFileSync(join(ROOT, file), 'utf8')).join('\n')
   return new Set([...text.matchAll(/(?:from|import) ['"]((?:@[\w-]+\/)?\w[\w.-]*)/g)].map(([, name]) => name!))
 }

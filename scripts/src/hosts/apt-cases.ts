@@ -1,6 +1,6 @@
 /** The installations that `scripts/hosts --on systemd` tries against a real apt, with a repository on the host's loopback (SPEC X33). */
 import assert from 'node:assert/strict'
-import type { Installation } from '../../../node/agent/requests.ts'
+import type { Installation } from '../../../node/platform/servers/root-agent/requests.ts'
 import type { Machine } from './machine.ts'
 import { NOTHING, SLEEPS, type SmallUnit, type UnitCase, writeLines } from './small-unit.ts'
 

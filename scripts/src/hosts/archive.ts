@@ -1,7 +1,7 @@
 /** The archives that hosts are installed from. They are built where there is a network. */
 import { copyFile, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
+import { buildHostArchive } from '../../../node/platform/hosts/host-archive.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 

@@ -4,8 +4,8 @@
  */
 import { lookup } from 'node:dns/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { FleetContext, peerOfHost } from '../../../node/fleet/context-file.ts'
-import { forEachConcurrently } from '../../../node/fleet/ticket-survey.ts'
+import { FleetContext, peerOfHost } from '../../../node/cli/context/context-file.ts'
+import { forEachConcurrently } from '../../../node/cli/fleet/ticket-survey.ts'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { requestOnce } from './single-request.ts'
 

@@ -5,7 +5,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
-import { commandWords } from '../../../node/runtime/server/hook.ts'
+import { commandWords } from '../../../node/platform/servers/sandbox/hook.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import type { Machine } from './machine.ts'

@@ -4,8 +4,8 @@
  */
 import { delimiter, join } from 'node:path'
 import { findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
-import { RemoteHost } from '../../../node/fleet/remote-host.ts'
-import { commandWords } from '../../../node/runtime/server/hook.ts'
+import { RemoteHost } from '../../../node/platform/hosts/remote-host.ts'
+import { commandWords } from '../../../node/platform/servers/sandbox/hook.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import type { Machine } from './machine.ts'

@@ -3,8 +3,8 @@ import type { ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface, type Interface } from 'node:readline'
 import type { Readable } from 'node:stream'
-import { findUnlisted } from '../../../node/operator/health/headline.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import { findUnlisted } from '../../../node/peer/status/health/headline.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 
 export type StartUpstart = (args: readonly string[]) => ChildProcessByStdio<null, Readable, null>
 

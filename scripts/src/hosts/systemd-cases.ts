@@ -1,6 +1,6 @@
 /** The kinds of units that `scripts/hosts --on systemd` tries against a real systemd (SPEC X32, X35). */
 import assert from 'node:assert/strict'
-import { isEmpty } from '../../../node/units/unit-state.ts'
+import { isEmpty } from '../../../node/platform/servers/units/unit-state.ts'
 import { NOTHING, SLEEPS, type SmallUnit, type UnitCase, until, writeLines } from './small-unit.ts'
 
 const FORKS = ['Type=forking', 'ExecStart=/bin/sh -c "sleep infinity &"']

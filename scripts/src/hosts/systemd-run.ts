@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
-import { RemoteHost } from '../../../node/fleet/remote-host.ts'
+import { RemoteHost } from '../../../node/platform/hosts/remote-host.ts'
 import { APT_CASES, publish, startRepository, whileLocked } from './apt-cases.ts'
 import type { Machine } from './machine.ts'
 import type { Order } from './site.ts'

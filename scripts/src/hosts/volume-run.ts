@@ -1,7 +1,7 @@
 /** `scripts/hosts --on volumes`: replaces the directory of a volume under the peer's unit, and follows the advice of `status`. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import type { Machine } from './machine.ts'
 import type { Order } from './site.ts'
 import { prints, SshHosts } from './ssh-hosts.ts'

@@ -2,7 +2,7 @@
 
 import { parseArgs } from 'node:util'
 import { families } from '../../../examples/sets/variants/index.ts'
-import { table } from '../../../node/os/text-layout.ts'
+import { table } from '../../../node/base/os/text-layout.ts'
 import { FIRST_SEED_WITH_OWN_TURNS } from '../../../sim/random/custom-functions.ts'
 import { authorMutants, namesMethod, type Reported, reportOf } from './authors.ts'
 import { coreMutants, findBySwarm } from './core.ts'

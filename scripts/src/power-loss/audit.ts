@@ -4,8 +4,8 @@
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { STATE_FILE } from '../../../node/base/sqlite/object-state.ts'
 import type { RunningPeer, Value } from '../../../node/index.ts'
-import { STATE_FILE } from '../../../node/sqlite/object-state.ts'
 import { until } from '../../../test/harness/fleet.ts'
 
 export const NOTES = 'Notes'

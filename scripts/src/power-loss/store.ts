@@ -8,7 +8,7 @@ import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } fro
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { openStore } from '../../../node/store/store.ts'
+import { openStore } from '../../../node/peer/store/store.ts'
 import type { Persist } from '../../../src/overlay/protocol/events.ts'
 import { Generator } from '../../../src/prng.ts'
 import { DiskModel, type Loss, materialise } from './image.ts'

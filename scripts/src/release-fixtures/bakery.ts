@@ -12,7 +12,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PRACTICE_SECRETS } from '../../../node/library/program/host-variables.ts'
-import { INSTALLATION, LiveServer } from '../../../test/node/rehearsal/postgres/live-server.ts'
+import { INSTALLATION, LiveServer } from '../../../test/node/platform/rehearsal/postgres/live-server.ts'
 import { ApplicationHosts } from './application-hosts.ts'
 import { createOpenFleet, FAR, type Place, removeCaches } from './programs.ts'
 

@@ -12,7 +12,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Daemons } from '../../../test/harness/daemons.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
-import { ask, Traffic, useJournal } from '../../../test/node/daemon/rehearsal/site.ts'
+import { ask, Traffic, useJournal } from '../../../test/node/platform/rehearsal/daemon/site.ts'
 import { createOpenFleet, FAR, launchPeer, type Place, removeCaches, until, upstart } from './programs.ts'
 
 export const JOURNAL_MEMBERS = ['a', 'b', 'c'] as const

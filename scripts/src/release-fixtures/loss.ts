@@ -9,7 +9,7 @@ import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Daemons } from '../../../test/harness/daemons.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
-import { ask } from '../../../test/node/daemon/rehearsal/site.ts'
+import { ask } from '../../../test/node/platform/rehearsal/daemon/site.ts'
 import { createOpenFleet, FAR, type Place, removeCaches, startPeer, until, upstart } from './programs.ts'
 
 /** The amounts that the program acknowledged before and after the deletion. */

@@ -9,9 +9,9 @@
 import assert from 'node:assert/strict'
 import { cpSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type * as PatchSteps from '../../../node/patching/patch-steps.ts'
+import type * as PatchSteps from '../../../node/platform/hosts/patching/patch-steps.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { AptHost } from '../../../test/node/patching/apt-host.ts'
+import { AptHost } from '../../../test/node/platform/hosts/patching/apt-host.ts'
 import { createOpenFleet, type Place, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { UNSHARE } from './unit.ts'
 

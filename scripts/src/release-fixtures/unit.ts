@@ -10,9 +10,9 @@ import { once } from 'node:events'
 import { cpSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { SOCKET } from '../../../node/agent/requests.ts'
+import { SOCKET } from '../../../node/platform/servers/root-agent/requests.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { FakeHost } from '../../../test/node/agent/fake-host.ts'
+import { FakeHost } from '../../../test/node/platform/servers/root-agent/fake-host.ts'
 import { createOpenFleet, FAR, type Place, removeCaches, startPeer, upstart } from './programs.ts'
 
 export const UNSHARE = ['unshare', '--map-root-user', '--mount'] as const

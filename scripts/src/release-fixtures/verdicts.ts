@@ -4,7 +4,7 @@
  */
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
+import type { openUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
 import type { openTrust } from '../../../src/trust/trust.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'

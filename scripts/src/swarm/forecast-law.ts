@@ -3,7 +3,7 @@
  * the toy cluster. One that is `moving` or `waiting` must end without the operator, unless a fault comes to light that no peer
  * knew of, such as the defect of a version that had not run yet.
  */
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { peerName } from '../../../sim/names.ts'
 import type { Site } from './site.ts'
 

@@ -5,8 +5,8 @@
  *
  * A stuck fleet breaks law 3 if its status has no problem, or only problems that the hosts contradict. Otherwise it breaks law 4.
  */
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { indexOfPeer, peerName } from '../../../sim/names.ts'
 import { MINUTE_MS } from '../../../sim/swarm/toy-cluster.ts'
 import { OBJECT } from '../../../sim/swarm/toy-runner.ts'

@@ -2,7 +2,7 @@
  * Chooses which remedy of a status the operator follows next. It chooses an option by its action, and never by its words. It tries
  * each option before it repeats one, and forces something only as a last resort.
  */
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { RemedyOption } from '../../../src/remedy.ts'
 
 const MAX_TRIES = 2

@@ -1,5 +1,5 @@
 /** Follows the remedies in a status, as an operator would who knows what has happened to the hosts. */
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import { indexOfPeer } from '../../../sim/names.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import type { Commands } from './commands.ts'

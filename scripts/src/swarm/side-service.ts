@@ -2,7 +2,7 @@
  * A second service, which only some hosts of an episode run (SPEC P8, L11). It has no faults of its own, so the laws of the toy
  * server fail if it holds anything up. Its first version opens the upgrade log, and its next one follows once the toy server is healthy.
  */
-import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { Simulator } from '../../../sim/fleet/simulator.ts'
 import { objectName, peerName } from '../../../sim/names.ts'
 import type { Episode } from '../../../sim/swarm/episode.ts'

@@ -1,8 +1,8 @@
 /** Implements `scripts/test --require-sandbox`, with which continuous integration refuses to pass without the confinement tests. */
-import { trySandbox } from '../../../node/host/sandbox.ts'
+import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
 import type { FileResult } from './reporter.ts'
 
-const CONFINEMENT_TESTS = 'test/node/host/sandbox.test.ts'
+const CONFINEMENT_TESTS = 'test/node/peer/processes/sandbox.test.ts'
 
 /**
  * Tests in many files skip themselves if bubblewrap does not work, and they all ask `trySandbox`. The confinement tests are

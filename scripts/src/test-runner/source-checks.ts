@@ -33,7 +33,7 @@ export async function checkSources(): Promise<Sources> {
   const pattern = /^\S+:\d+:\d+ .*━|^\S+ (?:format|assist\S*) ━/gm
   const style = errorsOf('biome', ['check', '--colors=off', '.'], pattern)
   const types: Errors[] = []
-  for (const project of ['.', 'node/http/page', 'examples/box-office/page'])
+  for (const project of ['.', 'node/peer/dashboard/page', 'examples/box-office/page'])
     types.push(
       await errorsOf('tsc', ['--noEmit', '--singleThreaded', '--pretty', 'false', '-p', project], /error TS\d+/g)
     )

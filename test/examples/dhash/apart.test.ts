@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import apart from '../../../examples/dhash/apart.ts'
 import { listSuccessors } from '../../../examples/dhash/ring.ts'
-import { scheduleContext } from '../../../node/testing/index.ts'
+import { scheduleContext } from '../../../node/authoring/testing/index.ts'
 
 const RING = listSuccessors(
   [...'abcdef'].map((peer) => ({ peer })),

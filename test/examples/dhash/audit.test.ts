@@ -5,7 +5,7 @@ import Second from '../../../examples/dhash/v2/dhash.ts'
 import future from '../../../examples/dhash/v2/future.ts'
 import Past from '../../../examples/dhash/v2/past.ts'
 import transform from '../../../examples/dhash/v2/transform.ts'
-import { createTestGroup, type TestUpgrade } from '../../../node/testing/index.ts'
+import { createTestGroup, type TestUpgrade } from '../../../node/authoring/testing/index.ts'
 import { Audit, type Finding } from './audit.ts'
 
 async function auditUpgrade(fault: Partial<TestUpgrade>): Promise<Finding['kind'][]> {

@@ -4,8 +4,8 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buildModules } from '../../../node/authoring/pack/modules/build.ts'
-import { ProcessHost } from '../../../node/host/process-host.ts'
-import { ObjectState } from '../../../node/sqlite/object-state.ts'
+import { ObjectState } from '../../../node/base/sqlite/object-state.ts'
+import { ProcessHost } from '../../../node/peer/processes/process-host.ts'
 
 const DIRECTORIES = 150
 const FILES = 20

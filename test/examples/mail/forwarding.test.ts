@@ -5,8 +5,8 @@ import OldMailbox from '../../../examples/mail/v1/mailbox.ts'
 import OldRelay from '../../../examples/mail/v1/relay.ts'
 import Mailbox from '../../../examples/mail/v2/mailbox.ts'
 import Relay from '../../../examples/mail/v2/relay.ts'
+import { createTestGroup } from '../../../node/authoring/testing/index.ts'
 import { nextForm } from '../../../node/library/forms/index.ts'
-import { createTestGroup } from '../../../node/testing/index.ts'
 
 /** The usual way to add a field, which hides it from the old code. */
 class HidingRelay extends Relay {

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { Hall } from '../../../examples/seats/page.ts'
 import SeatsOne from '../../../examples/seats/v1/seats.ts'
 import SeatsTwo from '../../../examples/seats/v2/seats.ts'
-import { createTestGroup } from '../../../node/testing/index.ts'
+import { createTestGroup } from '../../../node/authoring/testing/index.ts'
 
 type Shown = Record<string, { guest: string }>
 

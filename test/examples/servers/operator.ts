@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { wordsOf } from '../../../node/authoring/pack/programs/started-program.ts'
-import { settingsOf } from '../../node/relocation/export/systemd.ts'
+import { settingsOf } from '../../node/platform/export/systemd.ts'
 import type { Member, Site } from './site.ts'
 import type { Write } from './writer.ts'
 

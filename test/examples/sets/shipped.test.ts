@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pack } from '../../../node/authoring/pack/pack.ts'
-import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
+import { openUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
 import { runUpstart } from '../../node/cli/run-upstart.ts'
 
 const SETS = join(import.meta.dirname, '../../../examples/sets')

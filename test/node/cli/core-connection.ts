@@ -4,10 +4,10 @@
  */
 
 import type { Connection } from '../../../node/cli/connection.ts'
-import { RolloutProgress } from '../../../node/operator/rollout/rollout-progress.ts'
-import { historyOf, signedIn } from '../../../node/operator/status/history.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
-import { statusOf } from '../../../node/operator/status/status-report.ts'
+import { historyOf, signedIn } from '../../../node/peer/status/report/history.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
+import { statusOf } from '../../../node/peer/status/report/status-report.ts'
+import { RolloutProgress } from '../../../node/peer/status/rollout/rollout-progress.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'

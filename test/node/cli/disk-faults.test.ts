@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
+import { unwritable } from '../../../node/base/os/system-errors.ts'
 import { exitCodeOf, failureOf } from '../../../node/cli/command-output.ts'
-import { startupErrorOf } from '../../../node/daemon/process.ts'
-import { unwritable } from '../../../node/os/system-errors.ts'
+import { startupErrorOf } from '../../../node/cli/upstart-peer/process.ts'
 import { attempt } from '../../../src/errors.ts'
 
 describe('a file that cannot be written', () => {

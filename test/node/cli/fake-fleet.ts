@@ -1,10 +1,10 @@
 /** A fake fleet for tests of the command line. It returns canned responses and needs no network. */
 
-import type { UpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import type { Connection } from '../../../node/cli/connection.ts'
-import type { SignedItem } from '../../../node/network/operator-protocol.ts'
-import type { History } from '../../../node/operator/status/history.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { UpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
+import type { SignedItem } from '../../../node/peer/network/operator-protocol.ts'
+import type { History } from '../../../node/peer/status/report/history.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { appendFile, lchown, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import type { Connect } from '../../../node/cli/connection.ts'
-import { FleetContext } from '../../../node/fleet/context-file.ts'
+import { FleetContext } from '../../../node/cli/context/context-file.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ContextFleet } from './context-fleet.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { findNamed, findPeer } from '../../../node/cli/named-peer.ts'
-import type { Status } from '../../../node/operator/status/status.ts'
+import type { Status } from '../../../node/peer/status/report/status.ts'
 import { FakeFleet, MEMBERS } from './fake-fleet.ts'
 
 describe('selecting a peer on the command line', () => {

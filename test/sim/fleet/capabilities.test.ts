@@ -1,8 +1,8 @@
 /** Simulated peers are configured like real ones (SPEC M7). */
 import assert from 'node:assert/strict'
-import { configurationSchema } from '../../../node/config/settings.ts'
-import type { Resources } from '../../../node/daemon/resources.ts'
-import { peerInit } from '../../../node/daemon/running-core.ts'
+import { configurationSchema } from '../../../node/peer/config/settings.ts'
+import type { Resources } from '../../../node/peer/daemon/resources.ts'
+import { peerInit } from '../../../node/peer/daemon/running-core.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { deltaWith } from '../../../sim/machine/bytes.ts'
 import { messageBytes } from '../../../sim/network/message-size.ts'

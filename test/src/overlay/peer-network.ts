@@ -1,5 +1,5 @@
 /** A network in virtual time between `LonePeer`s. It also plays their disks for pieces, and their hosts. */
-import { inVersion, type OverlayVersion } from '../../../node/network/earlier-releases.ts'
+import { inVersion, type OverlayVersion } from '../../../node/peer/network/earlier-releases.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Annex, SignedAnnex } from '../../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../../src/overlay/protocol/events.ts'

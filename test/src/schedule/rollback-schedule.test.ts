@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { completedRollback, isSameRollback, THIS_UPGRADE } from '../../../node/bundles/rollback.ts'
+import { completedRollback, isSameRollback, THIS_UPGRADE } from '../../../node/peer/bundles/rollback.ts'
 import { canary, defaultSchedule, guard, immediately, rolling } from '../../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Constraint } from '../../../src/schedule/schedule.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { forwardingWarnings, readStatics } from '../../../node/authoring/pack/checks/interfaces.ts'
 import { staticsOf } from '../../../node/authoring/pack/modules/module-exports.ts'
-import { createTestGroup } from '../../../node/testing/index.ts'
+import { createTestGroup } from '../../../node/authoring/testing/index.ts'
 import { adapterOf, type ObjectContext, type SimulationContext } from '../../../src/index.ts'
 
 class Old {

@@ -1,5 +1,5 @@
 /** Turns the scripts of package.json into lines for the hosts, which have neither npm nor node_modules/.bin in their PATH. */
-import { isOfShell, parseShellLine, type Word } from '../../../os/shell-line.ts'
+import { isOfShell, parseShellLine, type Word } from '../../../base/os/shell-line.ts'
 import type { NodePackage } from './node-package.ts'
 import { type Call, type Edit, editCalls, listCalls, renamePrograms } from './shell-edits.ts'
 

@@ -1,7 +1,7 @@
 /** Finds the lines of a Procfile that may not start on the hosts, even after they have been adapted. */
 import { statSync } from 'node:fs'
 import { isAbsolute, join } from 'node:path'
-import { isOfShell } from '../../../os/shell-line.ts'
+import { isOfShell } from '../../../base/os/shell-line.ts'
 import type { Framework } from './findings.ts'
 import type { Project } from './project.ts'
 import { listCalls } from './shell-edits.ts'

@@ -6,7 +6,7 @@ import { parse as parseToml, TomlError } from 'smol-toml'
 import { hasCode, isSystemError } from '../../../../src/error-codes.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import { decodeText, tryParseJson } from '../../../../src/text-decoding.ts'
-import { obstacle } from '../../../os/system-errors.ts'
+import { obstacle } from '../../../base/os/system-errors.ts'
 import { isFile } from '../../pack/programs/file-trees.ts'
 
 /** Lock files are the largest files that are read. */

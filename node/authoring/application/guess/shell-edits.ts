@@ -1,5 +1,5 @@
 /** Adapts the shell lines of a project to the hosts. A line that the parser does not understand stays as it is. */
-import { parseShellLine, type Word, withoutAssignments } from '../../../os/shell-line.ts'
+import { parseShellLine, type Word, withoutAssignments } from '../../../base/os/shell-line.ts'
 import type { Project } from './project.ts'
 
 /** A command of a line. */

@@ -9,8 +9,8 @@ import { pathToFileURL } from 'node:url'
 import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../../src/errors.ts'
 import { pathSchema } from '../../../../src/names.ts'
-import { ROOT_MARK } from '../../../host-protocol/root-mark.ts'
-import { PACKAGE_DIRECTORY } from '../../../startup/package.ts'
+import { PACKAGE_DIRECTORY } from '../../../base/startup/package.ts'
+import { ROOT_MARK } from '../../../peer/process-protocol/root-mark.ts'
 import { BUNDLED_ENTRY_POINTS } from '../../types/own-package.ts'
 import { keysInModules } from '../checks/secrets.ts'
 import { packageOf } from '../programs/file-trees.ts'
@@ -30,7 +30,7 @@ const CORE = resolve(import.meta.dirname, '../../../../src')
  */
 type Own = 'copied' | 'linked'
 
-const APPLICATION_ENTRY = `../node/application/compiled-entry${EXTENSION}`
+const APPLICATION_ENTRY = `../node/platform/applications/sandbox/compiled-entry${EXTENSION}`
 /** The name of the module that has that entry point and everything that it imports. No file has this name. */
 const APPLICATION_RUNTIME = 'application-runtime.js'
 

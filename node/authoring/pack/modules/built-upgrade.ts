@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { listOwnMethods } from '../../../../src/versions/form-methods.ts'
-import { hasBundle } from '../../../bundles/upgrade-file.ts'
+import { hasBundle } from '../../../peer/bundles/upgrade-file.ts'
 import { type BundledTypes, bundledTypes } from '../../types/bundled-types.ts'
 import { typesFile } from '../../types/client-plan.ts'
 import {

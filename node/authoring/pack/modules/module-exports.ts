@@ -12,14 +12,14 @@ import { type ErrorParts, partsOf, Refusal, type RefusalName } from '../../../..
 import { forwardedBy } from '../../../../src/versions/adapter.ts'
 import { metricsFault } from '../../../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../../../src/versions/form-methods.ts'
+import { ended } from '../../../base/os/process-exit.ts'
+import { statusOf } from '../../../base/os/processes.ts'
+import { LOADING } from '../../../base/startup/loading.ts'
 import { ASYNCHRONOUS_VALID, isAsync } from '../../../library/conversions/author-functions.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../../library/forms/form.ts'
 import { type FormReport, tryForm } from '../../../library/forms/laws.ts'
 import { adaptersOf, TAKES_ADAPTER } from '../../../library/forms/older-adapters.ts'
 import { type ReplicatedFacts, replicatedFactsOf } from '../../../library/replicated/form-keys.ts'
-import { ended } from '../../../os/process-exit.ts'
-import { statusOf } from '../../../os/processes.ts'
-import { LOADING } from '../../../startup/loading.ts'
 
 /** The role of a module, which determines what its default export must be. */
 export type ModuleRole = 'upgrade' | 'class' | 'transform' | 'schedule' | 'specification'

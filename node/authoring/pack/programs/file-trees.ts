@@ -10,8 +10,8 @@ import { Readable } from 'node:stream'
 import { type Header, pack as tarPack } from 'tar-stream'
 import { Refusal } from '../../../../src/errors.ts'
 import { MAX_BUNDLE_BYTES } from '../../../../src/upgrade/manifest.ts'
+import { sayBytes } from '../../../base/os/text-layout.ts'
 import { BORROWED } from '../../../library/program/installation.ts'
-import { sayBytes } from '../../../os/text-layout.ts'
 import type { FileRange } from '../shared-files.ts'
 
 export interface FoundFile {

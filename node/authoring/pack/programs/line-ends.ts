@@ -3,9 +3,9 @@ import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../../src/errors.ts'
 import type { Program } from '../../../../src/upgrade/program.ts'
 import { HOOKS } from '../../../../src/upgrade/server-recipe.ts'
-import { CRLF_FIX, CRLF_PROBLEM, isCrlfScript } from '../../../os/program-lookup.ts'
-import { findNeededPrograms } from '../../../os/shell-line.ts'
-import { commandWords } from '../../../runtime/server/hook.ts'
+import { CRLF_FIX, CRLF_PROBLEM, isCrlfScript } from '../../../base/os/program-lookup.ts'
+import { findNeededPrograms } from '../../../base/os/shell-line.ts'
+import { commandWords } from '../../../platform/servers/sandbox/hook.ts'
 import type { FoundFile } from './file-trees.ts'
 
 const MAX_NAMED = 5

@@ -16,9 +16,9 @@ import {
 } from '../../../../src/upgrade/application/application-description.ts'
 import { archiveOf, decodeModule } from '../../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../../src/upgrade/program.ts'
-import { MAX_FILES } from '../../../bundles/archive.ts'
 import { listOf } from '../../../library/program/archived-files.ts'
 import type { PackedFiles } from '../../../library/program/installation.ts'
+import { MAX_FILES } from '../../../peer/bundles/archive.ts'
 import { describeFiles, withoutSecrets } from '../checks/secrets.ts'
 import { type FileRange, SharedFiles } from '../shared-files.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
@@ -256,7 +256,7 @@ function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {
 }
 
 /**
- * Returns the module for a server. The module holds only the recipe that the peer runs (see `node/server`). Its constructor is
+ * Returns the module for a server. The module holds only the recipe that the peer runs (see `node/platform/servers/daemon`). Its constructor is
  * never called, unless the peer has been downgraded to a release that does not support servers.
  */
 const serverText = (recipe: object): string => `export default class Server {

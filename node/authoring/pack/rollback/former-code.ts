@@ -9,9 +9,9 @@ import { Refusal } from '../../../../src/errors.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
 import { toArchive } from '../../../../src/upgrade/module-names.ts'
-import { Names } from '../../../bundles/archive.ts'
-import { findText, toEntries } from '../../../bundles/archive-stages.ts'
-import { openUpgradeFile, readEntry } from '../../../bundles/upgrade-file.ts'
+import { Names } from '../../../peer/bundles/archive.ts'
+import { findText, toEntries } from '../../../peer/bundles/archive-stages.ts'
+import { openUpgradeFile, readEntry } from '../../../peer/bundles/upgrade-file.ts'
 import { listArchive } from '../shared-files.ts'
 
 /** The current version of a class, and the upgrade log entry that introduced it. */

@@ -8,17 +8,17 @@ import type { Signer } from '../../../../src/trust/keys.ts'
 import { addSignature, type Envelope, signEntry } from '../../../../src/trust/signed-metadata.ts'
 import type { Head } from '../../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { unpackBundle } from '../../../bundles/archive.ts'
-import { corrects, isSameRollback } from '../../../bundles/rollback.ts'
-import { type FoundRollback, readRollback } from '../../../bundles/rollback-code.ts'
+import { withScratchDirectory, withUnfinishedFile } from '../../../base/files/temporary-directories.ts'
+import { unpackBundle } from '../../../peer/bundles/archive.ts'
+import { corrects, isSameRollback } from '../../../peer/bundles/rollback.ts'
+import { type FoundRollback, readRollback } from '../../../peer/bundles/rollback-code.ts'
 import {
   hasBundle,
   openUpgradeFile,
   readEntry,
   type UpgradeFile,
   writeUpgradeFile
-} from '../../../bundles/upgrade-file.ts'
-import { withScratchDirectory, withUnfinishedFile } from '../../../files/temporary-directories.ts'
+} from '../../../peer/bundles/upgrade-file.ts'
 
 /** An upgrade and its bundle. */
 export interface PackedUpgrade {

@@ -13,7 +13,7 @@ import { withSharedCode } from '../../../../src/upgrade/application/shared-code.
 import type { ClassUpgrade, Interface, Manifest } from '../../../../src/upgrade/manifest.ts'
 import type { VersionFacts } from '../../../../src/upgrade/version-facts.ts'
 import { decodeMarkers, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { THIS_UPGRADE } from '../../../bundles/rollback.ts'
+import { THIS_UPGRADE } from '../../../peer/bundles/rollback.ts'
 import type { BuiltUpgrade } from '../modules/built-upgrade.ts'
 import { isService } from '../modules/same-release.ts'
 import { type ClassInForce, classesInForce, type LoadedEntry } from './former-code.ts'

@@ -5,8 +5,8 @@
  */
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
-import { RANGES } from '../../../bundles/rollback-code.ts'
+import { ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../../peer/bundles/rollback.ts'
+import { RANGES } from '../../../peer/bundles/rollback-code.ts'
 import { findArchiveRanges } from '../application/archive-ranges.ts'
 import type { BuiltUpgrade } from '../modules/built-upgrade.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from '../shared-files.ts'

@@ -11,22 +11,22 @@ import type { ReleaseHistory } from '../../../authoring/application/release-hist
 import { findServiceFile, readServiceFile, type ServiceFile } from '../../../authoring/application/service-file.ts'
 import { isEnvironmentFile } from '../../../authoring/pack/checks/secrets.ts'
 import { isFile, isInside } from '../../../authoring/pack/programs/file-trees.ts'
-import { listUnset, type WantedSecrets } from '../../../fleet/secrets-host.ts'
-import { keepIgnored } from '../../../keys/work-tree.ts'
+import { openStandardInput } from '../../../base/os/shared-descriptors.ts'
+import { unreadable } from '../../../base/os/system-errors.ts'
 import {
   formatVariables,
   listAssignments,
   listInvalidVariables,
   parseVariables
 } from '../../../library/program/host-variables.ts'
-import { findMembers } from '../../../operator/remedies/server-rollback.ts'
-import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
-import type { Status } from '../../../operator/status/status.ts'
-import { openStandardInput } from '../../../os/shared-descriptors.ts'
-import { unreadable } from '../../../os/system-errors.ts'
+import { keepIgnored } from '../../../peer/keys/work-tree.ts'
+import { findMembers } from '../../../peer/status/remedies/server-rollback.ts'
+import type { Status } from '../../../peer/status/report/status.ts'
+import { findRemovedName } from '../../../peer/status/rollout/upgrade-end.ts'
 import { listOwn, listOwnNamed } from '../service-files.ts'
 import { objectOfService } from '../service-targets.ts'
 import { type Doubt, listDoubts, parseDotenv, type SecretsFormat, splitLines } from './secrets-format.ts'
+import { listUnset, type WantedSecrets } from './secrets-host.ts'
 
 /** Linux starts no program that has a longer variable. */
 const MAX_BYTES = 128 * 1024

@@ -2,11 +2,11 @@
 
 import type { ReleaseHistory } from '../../../authoring/application/release-history.ts'
 import type { ServiceFile } from '../../../authoring/application/service-file.ts'
-import type { SecretsHost, SecretsState, WantedSecrets } from '../../../fleet/secrets-host.ts'
-import { oneLine } from '../../../os/text-layout.ts'
+import { oneLine } from '../../../base/os/text-layout.ts'
 import type { FleetOptions } from '../../fleet-selection.ts'
 import type { Target } from '../service-targets.ts'
 import type { SecretsFormat } from './secrets-format.ts'
+import type { SecretsHost, SecretsState, WantedSecrets } from './secrets-host.ts'
 import type { SecretsSource } from './secrets-input.ts'
 import type { Verdict } from './secrets-verdict.ts'
 

@@ -12,9 +12,9 @@ import {
   mostlyFails
 } from '../../../../src/schedule/traffic-comparison.ts'
 import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
-import { findCase } from '../../../operator/health/fleet-health.ts'
-import { findFrontPageFault, listWorkers } from '../../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import { findCase } from '../../../peer/status/health/fleet-health.ts'
+import { findFrontPageFault, listWorkers } from '../../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../../peer/status/report/status.ts'
 
 /** With fewer real requests, a host does not vouch for the file. */
 export const ENOUGH_REQUESTS = 16

@@ -3,8 +3,8 @@
 import { conditionsOf, type Schedule, type Worse } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
 import { isUnmetNeed } from '../../../../src/wait-kinds.ts'
-import type { SecretsState } from '../../../fleet/secrets-host.ts'
-import { isSwitching, listWorkers } from '../../../operator/status/peer-status.ts'
+import { isSwitching, listWorkers } from '../../../peer/status/report/peer-status.ts'
+import type { SecretsState } from './secrets-host.ts'
 import type { RestartEnding } from './secrets-restart.ts'
 import {
   addRequests,

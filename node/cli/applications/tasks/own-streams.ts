@@ -2,10 +2,10 @@
 import { spawnSync } from 'node:child_process'
 import { fstatSync } from 'node:fs'
 import type { Readable } from 'node:stream'
-import type { RunRequest } from '../../../daemon/applications/tasks/task-protocol.ts'
-import { forwardStream, type OutputName, type WindowSize } from '../../../host-protocol/command.ts'
-import type { IpcChannel } from '../../../host-protocol/ipc.ts'
-import { openStandardInput } from '../../../os/shared-descriptors.ts'
+import { openStandardInput } from '../../../base/os/shared-descriptors.ts'
+import { forwardStream, type OutputName, type WindowSize } from '../../../peer/process-protocol/command.ts'
+import type { IpcChannel } from '../../../peer/process-protocol/ipc.ts'
+import type { RunRequest } from '../../../platform/applications/daemon/tasks/task-protocol.ts'
 
 const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
 

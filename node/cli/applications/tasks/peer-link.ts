@@ -5,11 +5,11 @@ import { resolve } from 'node:path'
 import type { Duplex } from 'node:stream'
 import { hasCode } from '../../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
-import { holdSocketPath } from '../../../daemon/applications/tasks/task-protocol.ts'
-import { Ssh } from '../../../fleet/ssh.ts'
-import { openStandardInput } from '../../../os/shared-descriptors.ts'
-import { unreadable } from '../../../os/system-errors.ts'
-import { asPeer } from '../../../relocation/adoption/adoption-directory.ts'
+import { openStandardInput } from '../../../base/os/shared-descriptors.ts'
+import { unreadable } from '../../../base/os/system-errors.ts'
+import { asPeer } from '../../../peer/store/adoption-directory.ts'
+import { holdSocketPath } from '../../../platform/applications/daemon/tasks/task-protocol.ts'
+import { Ssh } from '../../../platform/hosts/ssh.ts'
 
 export interface PeerLink {
   stream: Duplex

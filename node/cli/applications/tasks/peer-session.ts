@@ -1,7 +1,7 @@
 /** The command's end of a connection to a peer's socket for tasks (SPEC Y40). */
 import type { z } from 'zod'
-import { openChannel } from '../../../daemon/applications/tasks/task-protocol.ts'
-import type { Handlers, IpcChannel } from '../../../host-protocol/ipc.ts'
+import type { Handlers, IpcChannel } from '../../../peer/process-protocol/ipc.ts'
+import { openChannel } from '../../../platform/applications/daemon/tasks/task-protocol.ts'
 import type { PeerLink } from './peer-link.ts'
 
 export class PeerSession implements Disposable {

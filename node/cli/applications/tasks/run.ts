@@ -7,7 +7,7 @@ import {
   listingSchema,
   type RunResult,
   runResultSchema
-} from '../../../daemon/applications/tasks/task-protocol.ts'
+} from '../../../platform/applications/daemon/tasks/task-protocol.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, Exit, printMessage, type Terminal, writeFailure } from '../../command-output.ts'
 import { OwnStreams } from './own-streams.ts'

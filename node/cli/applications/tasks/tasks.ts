@@ -3,7 +3,11 @@
 import { join } from 'node:path'
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { advise, formatCommand, system, upstart } from '../../../../src/remedy.ts'
-import { describeHolder, type Listing, listingSchema } from '../../../daemon/applications/tasks/task-protocol.ts'
+import {
+  describeHolder,
+  type Listing,
+  listingSchema
+} from '../../../platform/applications/daemon/tasks/task-protocol.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, Exit, withNotes } from '../../command-output.ts'
 import { relay } from './peer-link.ts'
@@ -45,7 +49,7 @@ async function listAll(
   hosts: readonly Rival[],
   service: string
 ): Promise<{ listings: Map<Rival, Listing>; notes: string[] }> {
-  const { forEachConcurrently } = await import('../../../fleet/ticket-survey.ts')
+  const { forEachConcurrently } = await import('../../fleet/ticket-survey.ts')
   const results = new Map<Rival, Listing | Refusal>()
   await forEachConcurrently(hosts, async (host) => void results.set(host, await ask(host, service).catch(toRefusal)))
   const listings = new Map<Rival, Listing>()

@@ -11,19 +11,19 @@ import { isLost, ReleaseHistory, type ServiceVersion } from '../../../authoring/
 import { openRemoteBundle } from '../../../authoring/application/remote-bundle.ts'
 import { listRemovedData } from '../../../authoring/application/removed-entries.ts'
 import { readPackedRollback } from '../../../authoring/pack/rollback/rollback-file.ts'
-import type { RemoteUpgrade } from '../../../bundles/remote-upgrade.ts'
-import { ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
-import type { FoundRollback } from '../../../bundles/rollback-code.ts'
-import { findRestoredBy } from '../../../operator/applications/served-releases.ts'
+import type { RemoteUpgrade } from '../../../peer/bundles/remote-upgrade.ts'
+import { ROLLBACK_MANIFEST } from '../../../peer/bundles/rollback.ts'
+import type { FoundRollback } from '../../../peer/bundles/rollback-code.ts'
+import { findRestoredBy } from '../../../peer/status/applications/served-releases.ts'
 import {
   type BundleFacts,
   nameRelease,
   readRollbackEvidence,
   stepToReturn
-} from '../../../operator/remedies/rollback-choice.ts'
-import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
-import { findLogged } from '../../../operator/status/logged-versions.ts'
-import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
+} from '../../../peer/status/remedies/rollback-choice.ts'
+import { replaceVersion } from '../../../peer/status/remedies/version-remedies.ts'
+import { findLogged } from '../../../peer/status/report/logged-versions.ts'
+import type { LoggedUpgrade, Status } from '../../../peer/status/report/status.ts'
 import type { FleetCode } from '../../authoring/fleet-code.ts'
 import { fetchEntries } from '../../authoring/fleet-parents.ts'
 import type { Terminal } from '../../command-output.ts'

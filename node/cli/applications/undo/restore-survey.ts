@@ -2,9 +2,9 @@
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { formatCount } from '../../../../src/format.ts'
 import { formatTime } from '../../../../src/schedule/duration.ts'
-import type { KeptData } from '../../../operator/applications/kept-copies.ts'
-import { nameOf } from '../../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import type { KeptData } from '../../../peer/status/applications/kept-copies.ts'
+import { nameOf } from '../../../peer/status/report/peer-status.ts'
+import type { PeerStatus, Status } from '../../../peer/status/report/status.ts'
 import { type Connect, type Connection, connected, dialAddresses } from '../../connection.ts'
 
 export type CoveredHost = KeptData & { name: string }

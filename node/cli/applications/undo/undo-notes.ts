@@ -2,11 +2,11 @@
 import { formatSome } from '../../../../src/format.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
-import { nameRelease } from '../../../operator/remedies/rollback-choice.ts'
-import { findMembers } from '../../../operator/remedies/server-rollback.ts'
-import { nameOf } from '../../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
-import { originOf } from '../../../operator/status/status-evidence.ts'
+import { nameRelease } from '../../../peer/status/remedies/rollback-choice.ts'
+import { findMembers } from '../../../peer/status/remedies/server-rollback.ts'
+import { nameOf } from '../../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../../peer/status/report/status.ts'
+import { originOf } from '../../../peer/status/report/status-evidence.ts'
 import { describeServing, offerFurtherBack } from './undo-target.ts'
 
 /** @param restored the rollback takes back the versions after this one */

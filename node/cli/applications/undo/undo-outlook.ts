@@ -16,12 +16,12 @@ import {
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { findRestoredBy, hasBegunRun } from '../../../operator/applications/served-releases.ts'
-import { listVersionsOf, nameRelease, stepToReturn } from '../../../operator/remedies/rollback-choice.ts'
-import { findMembers, showsReversible } from '../../../operator/remedies/server-rollback.ts'
-import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
-import { originOf } from '../../../operator/status/status-evidence.ts'
+import { findRestoredBy, hasBegunRun } from '../../../peer/status/applications/served-releases.ts'
+import { listVersionsOf, nameRelease, stepToReturn } from '../../../peer/status/remedies/rollback-choice.ts'
+import { findMembers, showsReversible } from '../../../peer/status/remedies/server-rollback.ts'
+import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../peer/status/report/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../../peer/status/report/status.ts'
+import { originOf } from '../../../peer/status/report/status-evidence.ts'
 
 /**
  * - `safe`: the host starts the old code without `revert`, or still runs that code.

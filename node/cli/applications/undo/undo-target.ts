@@ -12,7 +12,7 @@ import {
 } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { readCommitOf } from '../../../authoring/application/release-contents.ts'
 import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
-import { START_HOLDER } from '../../../operator/remedies/lost-code.ts'
+import { START_HOLDER } from '../../../peer/status/remedies/lost-code.ts'
 import {
   type BundleFacts,
   listVersionsOf,
@@ -20,16 +20,16 @@ import {
   offerEarlierRelease,
   readRollbackEvidence,
   stepToReturn
-} from '../../../operator/remedies/rollback-choice.ts'
-import { findMembers, forbidRollback } from '../../../operator/remedies/server-rollback.ts'
-import { isStopped, replaceVersion, stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
-import { listAbortsOf } from '../../../operator/rollout/upgrade-end.ts'
-import { standingOf } from '../../../operator/status/logged-standing.ts'
-import { findLogged } from '../../../operator/status/logged-versions.ts'
-import { nameOf } from '../../../operator/status/peer-status.ts'
-import { formatStanding } from '../../../operator/status/service-summary.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
-import { originOf } from '../../../operator/status/status-evidence.ts'
+} from '../../../peer/status/remedies/rollback-choice.ts'
+import { findMembers, forbidRollback } from '../../../peer/status/remedies/server-rollback.ts'
+import { isStopped, replaceVersion, stepToDeploy } from '../../../peer/status/remedies/version-remedies.ts'
+import { standingOf } from '../../../peer/status/report/logged-standing.ts'
+import { findLogged } from '../../../peer/status/report/logged-versions.ts'
+import { nameOf } from '../../../peer/status/report/peer-status.ts'
+import { formatStanding } from '../../../peer/status/report/service-summary.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../../peer/status/report/status.ts'
+import { originOf } from '../../../peer/status/report/status-evidence.ts'
+import { listAbortsOf } from '../../../peer/status/rollout/upgrade-end.ts'
 import { describeKeptState, offerRestore } from './undo-outlook.ts'
 
 export interface UndoRequest {

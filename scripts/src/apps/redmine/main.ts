@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { Command } from 'commander'
-import { PORT_STEP } from '../../../../node/fleet/practice-settings.ts'
+import { PORT_STEP } from '../../../../node/cli/practice/practice-settings.ts'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { freePort } from '../../../../test/harness/free-port.ts'
 import { removeDirectory } from '../../../../test/harness/removal.ts'

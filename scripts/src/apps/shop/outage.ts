@@ -1,6 +1,6 @@
 /** The part of the scenario in which the database is down for two minutes, once during a roll-out and once after it. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.ts'
 
 const OUTAGE_MS = 120_000

@@ -1,7 +1,7 @@
 /** The running shop, and what its operator does with it. The parts of the scenario share one shop, and each leaves it healthy. */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import { PORT_STEP } from '../../../../node/fleet/practice-settings.ts'
+import { PORT_STEP } from '../../../../node/cli/practice/practice-settings.ts'
 import { freePort } from '../../../../test/harness/free-port.ts'
 import type { Fleet } from '../fleet.ts'
 import { explain } from '../operator.ts'

@@ -1,7 +1,7 @@
 /** The host that the scenario kills or cuts off. */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { FleetContext, peerOfHost } from '../../../../node/fleet/context-file.ts'
+import { FleetContext, peerOfHost } from '../../../../node/cli/context/context-file.ts'
 import { unlessCode } from '../../../../src/error-codes.ts'
 import { listDescendants } from '../fleet.ts'
 import { checkExit, type Shop, START_FLEET, waitFor } from './shop.ts'

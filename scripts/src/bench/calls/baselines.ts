@@ -8,9 +8,9 @@ import { type Client, credentials, makeGenericClientConstructor, Server, ServerC
 import type { Libp2p, Stream } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
-import { createPeerKey } from '../../../../node/keys/peer-key.ts'
-import { parseAddress } from '../../../../node/network/dial-address.ts'
-import { createNode } from '../../../../node/network/transport.ts'
+import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
+import { parseAddress } from '../../../../node/peer/network/dial-address.ts'
+import { createNode } from '../../../../node/peer/network/transport.ts'
 import { Batched, BatchedCaller } from './batched.ts'
 
 const PROTOCOL = '/bench/1'

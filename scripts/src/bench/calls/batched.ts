@@ -3,7 +3,7 @@
  * messages from one turn of the event loop are sent in one write. There are no deadlines, flow-control credits or checks.
  */
 import { Encoder } from 'cbor-x'
-import { InFlight } from '../../../../node/host-protocol/in-flight.ts'
+import { InFlight } from '../../../../node/peer/process-protocol/in-flight.ts'
 
 const codec = new Encoder({ useRecords: false, tagUint8Array: false })
 

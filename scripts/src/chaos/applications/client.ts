@@ -1,6 +1,6 @@
 /** The client of one application on one host. It never retries a write, and expects nothing of a write that was not acknowledged. */
 
-import { lastLines, outputDirectory } from '../../../../node/host/output-log.ts'
+import { lastLines, outputDirectory } from '../../../../node/peer/processes/output-log.ts'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import type { Application } from './episode.ts'
 import type { Host } from './hosts.ts'

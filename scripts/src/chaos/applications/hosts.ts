@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/os/processes.ts'
+import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/base/os/processes.ts'
 import { type Daemon, Daemons, freePort } from '../../../../test/harness/daemons.ts'
 import { CHECKOUT } from '../checkout.ts'
 import { SECRET } from '../command-law.ts'

@@ -1,7 +1,7 @@
 /** The random operator of the applications. After each command, it tells the ledgers what that command was told to give up. */
 import { chmodSync, globSync, readFileSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../../../node/peer/status/report/status.ts'
 import { slowdown } from '../patience.ts'
 import { type Application, type ApplicationEpisode, MAX_HOSTS, type Step } from './episode.ts'
 import { GROUP, type Host } from './hosts.ts'

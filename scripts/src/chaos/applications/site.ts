@@ -2,8 +2,8 @@
 
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { isSwitching } from '../../../../node/operator/status/peer-status.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import { isSwitching } from '../../../../node/peer/status/report/peer-status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { awaitsOperator } from '../../../../src/schedule/verdict.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { CommandResult } from '../command-law.ts'

@@ -1,7 +1,7 @@
 /** Measures how long real peers take to spread a bundle. */
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { writeUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
+import { writeUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { ballast, type MadeUpgrade, makeUpgrade, muchLater } from '../../../../test/harness/sized-upgrades.ts'
 import type { RegionalFleet } from './regional-fleet.ts'
 

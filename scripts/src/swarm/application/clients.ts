@@ -2,7 +2,7 @@
  * The clients of the application. Their requests are counted by the daemon's own code, so the peers make their evidence from single
  * requests. The requests follow a fixed pattern, because law 11 compares two runs of one history.
  */
-import { CallMetrics } from '../../../../node/daemon/calls/call-metrics.ts'
+import { CallMetrics } from '../../../../node/peer/daemon/calls/call-metrics.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { RequestTrouble } from '../../../../sim/swarm/application-episode.ts'
 import { getOrInsert } from '../../../../src/caches.ts'

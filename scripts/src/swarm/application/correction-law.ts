@@ -1,5 +1,5 @@
 /** Law 13: whenever a remedy says to deploy a correction, following it starts that correction's roll-out, with its canary. */
-import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
+import type { DescribedProblem } from '../../../../node/peer/status/problems/problem.ts'
 import { indexOfPeer } from '../../../../sim/names.ts'
 import { formatOption, type RemedyOption } from '../../../../src/remedy.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'

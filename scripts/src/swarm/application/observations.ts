@@ -1,5 +1,5 @@
 /** What the laws may look at, and the terms that several of them use. */
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { TroubleKind } from '../../../../sim/swarm/application-episode.ts'
 import type { Journal } from '../../../../sim/swarm/journal.ts'

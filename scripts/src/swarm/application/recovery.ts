@@ -2,8 +2,8 @@
  * Ends an episode. The hosts that still exist are switched on, and the operator follows only the remedies in the status until every
  * host serves the newest release and no problem is left. One more release then has to reach all hosts.
  */
-import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { DescribedProblem } from '../../../../node/peer/status/problems/problem.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { indexOfPeer, objectOfClass } from '../../../../sim/names.ts'
 import type { ApplicationEpisode } from '../../../../sim/swarm/application-episode.ts'
 import type { RemedyOption } from '../../../../src/remedy.ts'

@@ -1,7 +1,7 @@
 /** Sets the simulator up for the episode of an application: its hosts with their power switches, its clients and its faults. */
 
 import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { ForgottenMarks } from '../../../../sim/checks/forgotten-marks.ts'
 import { Simulator, type Witness } from '../../../../sim/fleet/simulator.ts'
 import { EventKind } from '../../../../sim/kernel/event-queue.ts'

@@ -3,7 +3,7 @@
  * been told. A wrong standing is thus found even if no host happens to act on it.
  */
 
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'

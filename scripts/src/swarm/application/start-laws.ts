@@ -1,5 +1,5 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import type { ReleaseFault } from '../../../../sim/swarm/application-episode.ts'

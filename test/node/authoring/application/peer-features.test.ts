@@ -6,7 +6,7 @@ import {
   refuseSharedRollback
 } from '../../../../node/authoring/application/peer-features.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
-import type { PeerStatus } from '../../../../node/operator/status/status.ts'
+import type { PeerStatus } from '../../../../node/peer/status/report/status.ts'
 import { withSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
 
 const service = (more = '') => parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: each\n${more}`))

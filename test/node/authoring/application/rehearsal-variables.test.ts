@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { checkPeerFeatures } from '../../../../node/authoring/application/peer-features.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
-import type { PeerStatus } from '../../../../node/operator/status/status.ts'
+import type { PeerStatus } from '../../../../node/peer/status/report/status.ts'
 import { listRequiredFeatures } from '../../../../src/upgrade/application/required-features.ts'
 
 const parse = (rehearse: string) =>

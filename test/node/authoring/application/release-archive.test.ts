@@ -14,7 +14,6 @@ import {
 } from '../../../../node/authoring/application/release-archive.ts'
 import type { ReleaseFile } from '../../../../node/authoring/application/release-files.ts'
 import { RemoteBundle } from '../../../../node/authoring/application/remote-bundle.ts'
-import { createArchive } from '../../../../node/bundles/archive.ts'
 import {
   encodeList,
   type FileList,
@@ -23,6 +22,7 @@ import {
   originOf
 } from '../../../../node/library/program/archived-files.ts'
 import { unpack } from '../../../../node/library/program/installation.ts'
+import { createArchive } from '../../../../node/peer/bundles/archive.ts'
 import { pieceRange } from '../../../../src/upgrade/piece-lookup.ts'
 import { pieceTable } from '../../../../src/upgrade/piece-table.ts'
 import { removeDirectory } from '../../../harness/removal.ts'

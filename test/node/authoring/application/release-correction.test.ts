@@ -10,9 +10,9 @@ import {
   findIrreversibleReleases
 } from '../../../../node/authoring/application/release-correction.ts'
 import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
-import { createArchive } from '../../../../node/bundles/archive.ts'
-import { RECORD_FILE } from '../../../../node/bundles/release-record.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
+import { createArchive } from '../../../../node/peer/bundles/archive.ts'
+import { RECORD_FILE } from '../../../../node/peer/bundles/release-record.ts'
 import { MAX_REPLACED, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'

@@ -6,7 +6,7 @@ import {
   scheduleRelease
 } from '../../../../node/authoring/application/release-hosts.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
-import type { PeerStatus } from '../../../../node/operator/status/status.ts'
+import type { PeerStatus } from '../../../../node/peer/status/report/status.ts'
 import { all, defaultSchedule, where } from '../../../../src/schedule/dsl.ts'
 import { conditionsOf, placesOf } from '../../../../src/schedule/schedule.ts'
 

@@ -4,9 +4,9 @@ import assert from 'node:assert/strict'
 import { describeSuperseded, listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
 import { decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
-import type { ReleaseStatus } from '../../../../node/operator/applications/run-status.ts'
-import { endOf } from '../../../../node/operator/rollout/upgrade-end.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { ReleaseStatus } from '../../../../node/peer/status/applications/run-status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
+import { endOf } from '../../../../node/peer/status/rollout/upgrade-end.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 /** The hosts run version 1. A later version has this stage, belongs to another service, or is reported by upstart-peer 0.6.0. */

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { freePort } from '../../../harness/free-port.ts'
-import { until } from '../../host/fixture.ts'
+import { until } from '../../peer/processes/fixture.ts'
 
 const UPSTART = resolve(import.meta.dirname, '../../../../node/bin/upstart.js')
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BuiltClass } from '../../../../node/authoring/dev/built-classes.ts'
 import { RunningClass } from '../../../../node/authoring/dev/running-class.ts'
-import { Encoded } from '../../../../node/encoding/encoded-value.ts'
+import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 
 describe('a reload that fails', function () {
   this.timeout(60_000)

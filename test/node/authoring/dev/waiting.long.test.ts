@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BuiltClass } from '../../../../node/authoring/dev/built-classes.ts'
 import { RunningClass } from '../../../../node/authoring/dev/running-class.ts'
-import { Encoded } from '../../../../node/encoding/encoded-value.ts'
-import type { HostCall } from '../../../../node/host-protocol/host.ts'
+import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
+import type { HostCall } from '../../../../node/peer/process-protocol/host.ts'
 import { until } from '../../../harness/fleet.ts'
 
 const SOURCE = `export default class {

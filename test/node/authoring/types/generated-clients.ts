@@ -9,10 +9,10 @@ import type { ClientPlan } from '../../../../node/authoring/types/client-plan.ts
 import { pythonClient } from '../../../../node/authoring/types/python-client.ts'
 import { pythonModuleName } from '../../../../node/authoring/types/python-names.ts'
 import { typescriptClient } from '../../../../node/authoring/types/typescript-client.ts'
-import { Encoded } from '../../../../node/encoding/encoded-value.ts'
-import { openGateway } from '../../../../node/http/gateway/gateway.ts'
+import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
+import { openGateway } from '../../../../node/peer/gateway/gateway.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
-import { callingPeer } from '../../http/gateway/calling-peer.ts'
+import { callingPeer } from '../../peer/gateway/calling-peer.ts'
 
 /** @param members the lines of the interface. Methods whose names begin with "get" are observers. */
 export function planOf(className: string, members: readonly string[], declarations = ''): ClientPlan {

@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url'
 import { withPlan } from '../../../../node/authoring/check/check-input.ts'
 import { runChecks } from '../../../../node/authoring/check/check-process.ts'
 import { pack } from '../../../../node/authoring/pack/pack.ts'
-import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import { effortOf } from '../../../../node/cli/authoring/pack.ts'
+import { openUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { runUpstart } from '../run-upstart.ts'
 
 const ROOT = fileURLToPath(new URL('../../../../', import.meta.url))

@@ -20,9 +20,9 @@ import {
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { RELEASE } from '../../../../node/base/startup/package.ts'
 import { run } from '../../../../node/cli/command-line.ts'
-import { RELEASE } from '../../../../node/startup/package.ts'
-import { until } from '../../host/fixture.ts'
+import { until } from '../../peer/processes/fixture.ts'
 import { type Ended, inProcess } from '../in-process.ts'
 
 const SERVER = `

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { emptyResult, type Rehearsal } from '../../../../node/authoring/rehearse/result.ts'
 import { rehearsalText } from '../../../../node/cli/authoring/rehearsal-text.ts'
-import type { Place } from '../../../../node/rehearsal/report.ts'
+import type { Place } from '../../../../node/platform/rehearsal/report.ts'
 
 function textOf(different: Place[], failure: Rehearsal['failure'] = null): string {
   const requests = { reads: 0, writes: 0, refusedReads: 0, refusedWrites: 0 }

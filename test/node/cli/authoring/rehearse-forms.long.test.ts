@@ -1,7 +1,7 @@
 /** Tests what a rehearsal and a peer report if a form does not fit the entries (SPEC Q20, H8). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import type { UpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
+import type { UpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { CENTS, EUROS, upgradeFile } from '../../library/forms/box-office.ts'

@@ -1,6 +1,6 @@
 /** The URLs that the first `deploy` to real hosts prints. */
 import assert from 'node:assert/strict'
-import { listNewServices } from '../../../../node/cli/fleet/deploy/missing-listeners.ts'
+import { listNewServices } from '../../../../node/cli/deploy/missing-listeners.ts'
 import { describeSomeListeners, listServiceUrls } from '../../../../node/cli/fleet/service-urls.ts'
 import { FakeFleet } from '../fake-fleet.ts'
 

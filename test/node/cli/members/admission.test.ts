@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '../../../../node/cli/command-line.ts'
 import type { Credentials } from '../../../../node/client.ts'
-import { loadPeerKey } from '../../../../node/keys/peer-key.ts'
+import { loadPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import { openTrust, type Trust } from '../../../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { neededBy, retirementNotes, retirementText } from '../../../../node/cli/rollout/retirement-warnings.ts'
-import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../../../node/peer/status/report/status.ts'
 import { FakeFleet } from '../fake-fleet.ts'
 
 /** Version 1 has IntSet and Queue, version 2 renames IntSet and changes Queue, and version 3 changes both again. */

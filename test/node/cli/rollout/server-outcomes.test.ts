@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
 import { readFinish } from '../../../../node/cli/rollout/finish.ts'
 import { restart } from '../../../../node/cli/rollout/restart.ts'
 import {
@@ -10,10 +11,9 @@ import {
   describeUncheckedReplacement,
   describeUncheckedStops
 } from '../../../../node/cli/rollout/server-summary.ts'
-import { readOutcome } from '../../../../node/cli/watching/wait.ts'
-import { withProblems } from '../../../../node/operator/problems/earlier-releases.ts'
-import { readableObjects } from '../../../../node/operator/status/peer-status.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import { withProblems } from '../../../../node/peer/status/problems/earlier-releases.ts'
+import { readableObjects } from '../../../../node/peer/status/report/peer-status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { defineUpgrade } from '../../../../src/upgrade/define.ts'
 import { removeDirectory } from '../../../harness/removal.ts'

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { globSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { freePort } from '../../../harness/free-port.ts'
 import { CLASS, correctSources, NOTE, PROGRAM, RELEASE } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { RELEASE } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
 

@@ -1,10 +1,10 @@
 /** SPEC V15 to V18: classes of several versions that share one state. */
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { nextForm, transformOf } from '../../../../node/library/forms/index.ts'
 import { linkedTransform } from '../../../../node/library/forms/linked.ts'
 import { RESERVED } from '../../../../node/library/forms/side-rows.ts'
-import { createTestGroup } from '../../../../node/testing/index.ts'
 import { StoredEntries } from './stored-entries.ts'
 
 /** Prices in euros. */

@@ -1,8 +1,8 @@
 /** SPEC V15 to V18: runs random classes, forms and histories on chains of five versions, and compares them with a sequential model. */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { futureOf, nextForm } from '../../../../node/library/forms/index.ts'
-import { createTestGroup } from '../../../../node/testing/index.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { classesOf, randomPlan } from './random-forms.ts'
 import { playHistory } from './random-histories.ts'

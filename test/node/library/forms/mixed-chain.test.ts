@@ -1,7 +1,7 @@
 /** SPEC V15, V16: a version with a form follows a version with hand-written simulation objects. */
 import assert from 'node:assert/strict'
+import { createTestGroup, type TestUpgrade } from '../../../../node/authoring/testing/index.ts'
 import { nextForm, pastOf } from '../../../../node/library/forms/index.ts'
-import { createTestGroup, type TestUpgrade } from '../../../../node/testing/index.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { FutureNotes, type Note, Notes, PastNotes, SignedNotes, transform } from './hand-written-notes.ts'
 

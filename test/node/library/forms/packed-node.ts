@@ -1,11 +1,11 @@
 /** Runs one object through its upgrades, using packed upgrade files and the peers' real runtime, but without a fleet. */
 import { mkdirSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { unpackBundle } from '../../../../node/bundles/archive.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
-import { chainLinks, futureLink, transformPlan } from '../../../../node/host/chain-plan.ts'
-import { ObjectRuntime } from '../../../../node/runtime/object-runtime.ts'
-import { Transform } from '../../../../node/runtime/transform.ts'
+import { unpackBundle } from '../../../../node/peer/bundles/archive.ts'
+import { openUpgradeFile, type UpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
+import { chainLinks, futureLink, transformPlan } from '../../../../node/peer/processes/chain-plan.ts'
+import { ObjectRuntime } from '../../../../node/peer/runtime/object-runtime.ts'
+import { Transform } from '../../../../node/peer/runtime/transform.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 

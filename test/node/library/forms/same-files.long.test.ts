@@ -4,7 +4,7 @@ import { linkSync, mkdirSync, mkdtempSync, symlinkSync, truncateSync, utimesSync
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { TRANSFORM } from '../../../../node/authoring/scaffold/scaffold.ts'
-import { filesOf } from '../../../../node/sqlite/object-state.ts'
+import { filesOf } from '../../../../node/base/sqlite/object-state.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { releases } from '../../../harness/frozen-release.ts'
 import { describeTree, RandomTree } from '../../../harness/random-tree.ts'

@@ -1,7 +1,7 @@
 /** These tests are checked by the compiler. If a line that is marked as an error compiles, the project's type check fails. */
 import assert from 'node:assert/strict'
+import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { nextForm } from '../../../../node/library/forms/index.ts'
-import { createTestGroup } from '../../../../node/testing/index.ts'
 import type { ObjectContext } from '../../../../src/index.ts'
 
 type First = { 'order/': { euros: number }; 'sum/': number }

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { isEnding } from '../../../../node/base/os/processes.ts'
 import { Command } from '../../../../node/library/program/command.ts'
 import { PATH } from '../../../../node/library/program/process.ts'
-import { isEnding } from '../../../../node/os/processes.ts'
-import { Place, until } from '../../host/fixture.ts'
+import { Place, until } from '../../peer/processes/fixture.ts'
 
 /** Longer than any test. */
 const NEVER_MS = 600_000

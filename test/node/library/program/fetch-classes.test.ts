@@ -1,8 +1,8 @@
 /** Simulation objects get lazily built requests and responses that behave like the built-in classes. */
 import assert from 'node:assert/strict'
 import { inspect } from 'node:util'
-import { BytesBody, type HttpRequest, type HttpResponse } from '../../../../node/http1/message.ts'
-import type { Step } from '../../../../node/http1/tunnel.ts'
+import { BytesBody, type HttpRequest, type HttpResponse } from '../../../../node/base/http/message.ts'
+import type { Step } from '../../../../node/base/http/tunnel.ts'
 import { HttpSimulation } from '../../../../node/library/program/http.ts'
 import type { SimulationContext } from '../../../../src/index.ts'
 

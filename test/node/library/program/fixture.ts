@@ -2,9 +2,9 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
-import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
+import type { LinkPlan } from '../../../../node/peer/process-protocol/host.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
-import type { Place } from '../../host/fixture.ts'
+import type { Place } from '../../peer/processes/fixture.ts'
 
 export const SOURCE = join(import.meta.dirname, '../../../fixtures/program')
 export const METHODS: Record<string, 'observer' | 'mutator'> = {

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
-import { ProcessHost } from '../../../../node/host/process-host.ts'
 import { hostVariables, parseVariables } from '../../../../node/library/program/host-variables.ts'
+import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
 import { defineUpgrade } from '../../../../src/index.ts'
-import { caller, Place, World } from '../../host/fixture.ts'
+import { caller, Place, World } from '../../peer/processes/fixture.ts'
 
 const SOURCE = join(import.meta.dirname, '../../../fixtures/program')
 

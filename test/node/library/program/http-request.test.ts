@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { type AddressInfo, createServer as createRawServer, type Server, type Socket } from 'node:net'
-import { BytesBody, type HttpRequest } from '../../../../node/http1/message.ts'
+import { BytesBody, type HttpRequest } from '../../../../node/base/http/message.ts'
 import { passRequest, reusedConnections, sendRequest } from '../../../../node/library/program/http-request.ts'
 import type { ReusedConnections } from '../../../../node/library/program/reused-connections.ts'
 

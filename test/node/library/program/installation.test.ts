@@ -6,11 +6,11 @@ import { chmod, cp, mkdir, readFile, readlink, rm, stat, symlink, writeFile } fr
 import { type AddressInfo, createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
-import { ProcessHost } from '../../../../node/host/process-host.ts'
-import { trySandbox } from '../../../../node/host/sandbox.ts'
-import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
+import type { LinkPlan } from '../../../../node/peer/process-protocol/host.ts'
+import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
-import { caller, Place, until, World } from '../../host/fixture.ts'
+import { caller, Place, until, World } from '../../peer/processes/fixture.ts'
 
 /** A service that keeps a counter in a file next to its code, and replaces that file atomically. */
 const COUNTER = `

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { chmodSync, mkdtempDisposableSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { findProgram } from '../../../../node/base/os/processes.ts'
 import { preferNode } from '../../../../node/library/program/named-node.ts'
-import { findProgram } from '../../../../node/os/processes.ts'
 import { Repository } from '../../../harness/repository.ts'
 
 describe('the PATH of a named Node.js', () => {

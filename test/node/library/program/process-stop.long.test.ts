@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { toCommandWords, withPipeFailures } from '../../../../node/base/os/shell-line.ts'
 import { Command } from '../../../../node/library/program/command.ts'
-import { toCommandWords, withPipeFailures } from '../../../../node/os/shell-line.ts'
 import { until } from '../../../harness/fleet.ts'
-import { Place } from '../../host/fixture.ts'
+import { Place } from '../../peer/processes/fixture.ts'
 
 const BOUND_MS = 30_000
 

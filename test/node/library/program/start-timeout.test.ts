@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { objectOf } from '../../../../node/library/program/object.ts'
 import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
-import { Place } from '../../host/fixture.ts'
+import { Place } from '../../peer/processes/fixture.ts'
 
 describe('a start that takes too long @long', function () {
   this.timeout(30_000)

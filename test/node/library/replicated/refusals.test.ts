@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
-import { CallMetrics } from '../../../../node/daemon/calls/call-metrics.ts'
+import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { mutator, Replicated } from '../../../../node/library/replicated/index.ts'
-import { createTestGroup } from '../../../../node/testing/index.ts'
+import { CallMetrics } from '../../../../node/peer/daemon/calls/call-metrics.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 
 class Cart extends Replicated<string> {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
+import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { mutator, observer, Replicated, simulationOf } from '../../../../node/library/replicated/index.ts'
-import { createTestGroup } from '../../../../node/testing/index.ts'
 
 /** The versions whose `start` and `stop` have run. */
 const begun: string[] = []

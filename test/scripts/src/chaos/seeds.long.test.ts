@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { trySandbox } from '../../../../node/host/sandbox.ts'
-import { PACKAGE_DIRECTORY } from '../../../../node/startup/package.ts'
+import { PACKAGE_DIRECTORY } from '../../../../node/base/startup/package.ts'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import type { Episode } from '../../../../scripts/src/chaos/episode.ts'
 import { runEpisode } from '../../../../scripts/src/chaos/search.ts'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { AnsweredCount } from '../../../../node/operator/status/status.ts'
+import type { AnsweredCount } from '../../../../node/peer/status/report/status.ts'
 import { type Findings, median, reportOf, reportText, since } from '../../../../scripts/src/demo/report.ts'
 import { plain } from '../../../../scripts/src/demo/view.ts'
 

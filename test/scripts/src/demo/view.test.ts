@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { ObjectStatus } from '../../../../node/operator/status/status.ts'
+import type { ObjectStatus } from '../../../../node/peer/status/report/status.ts'
 import { IDLE } from '../../../../scripts/src/demo/clients.ts'
 import { draw, plain, type Scene } from '../../../../scripts/src/demo/view.ts'
 import { Polls, type Seen, type State, stateOf } from '../../../harness/audit.ts'

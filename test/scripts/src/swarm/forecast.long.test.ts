@@ -1,12 +1,12 @@
 /** Gives every view the statuses that the operator of an episode reads (SPEC C51). The episodes judge whether the verdict is true. */
 import assert from 'node:assert/strict'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
 import { play } from '../../../../scripts/src/swarm/play.ts'
 import { drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'
 import { readReasonFacts } from '../../../../src/schedule/earlier-releases.ts'
-import { loadPageText } from '../../../node/http/page-text.ts'
-import { assertOneVerdict, assertWordingIsIgnored } from '../../../node/operator/one-verdict.ts'
+import { loadPageText } from '../../../node/peer/dashboard/page-text.ts'
+import { assertOneVerdict, assertWordingIsIgnored } from '../../../node/peer/status/one-verdict.ts'
 
 const SEEDS = 16
 const PAUSED: Episode['steps'] = [

@@ -1,7 +1,7 @@
 /** Each law of an episode must be able to fail. Each test plays an episode with sound peers, and then with a planted defect. */
 import assert from 'node:assert/strict'
-import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { DescribedProblem } from '../../../../node/peer/status/problems/problem.ts'
+import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { type DaemonHost, SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
 import { play } from '../../../../scripts/src/swarm/play.ts'
 import { type Deed, drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'

@@ -30,7 +30,7 @@ describe('the quick suite without --all', () => {
   })
 
   it('upgrades real peers, and runs the simulator', () => {
-    for (const file of ['test/node/daemon/roll-out.test.ts', 'test/sim/fleet/simulator.test.ts'])
+    for (const file of ['test/node/peer/daemon/roll-out.test.ts', 'test/sim/fleet/simulator.test.ts'])
       assert.ok(usual.includes(file), file)
   })
 })
@@ -89,9 +89,9 @@ describe('the suites', () => {
     )
     const phasesWith = (prefix: string) => phases.map((files) => files.some((file) => file.startsWith(prefix)))
     assert.deepEqual(phasesWith('test/sim/default-schedule'), [false, true])
-    assert.deepEqual(phasesWith('test/node/daemon/'), [true, false])
+    assert.deepEqual(phasesWith('test/node/peer/daemon/'), [true, false])
     // This file starts its peers through other modules.
-    assert.deepEqual(phasesWith('test/node/operator/health/suffering-clients'), [true, false])
+    assert.deepEqual(phasesWith('test/node/peer/status/health/suffering-clients'), [true, false])
   })
 })
 
@@ -163,7 +163,7 @@ describe('the options of scripts/test', () => {
   })
 
   it('a skipped confinement test means that the sandbox was not tested', async () => {
-    const result = { ...emptyResult('test/node/host/sandbox.test.ts'), skipped: [{ title: 'a title' }] }
+    const result = { ...emptyResult('test/node/peer/processes/sandbox.test.ts'), skipped: [{ title: 'a title' }] }
     assert.notEqual(await findUntestedSandbox([result]), undefined)
   })
 })

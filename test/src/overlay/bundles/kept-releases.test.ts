@@ -1,6 +1,6 @@
 /** The code that real cores keep for `undo --to` (SPEC B13). */
 import assert from 'node:assert/strict'
-import { listReturnable } from '../../../../node/operator/remedies/rollback-choice.ts'
+import { listReturnable } from '../../../../node/peer/status/remedies/rollback-choice.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import { RELEASE_FACTS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { ReleaseLedger } from '../../../../src/overlay/rollout/applications/release-ledger.ts'

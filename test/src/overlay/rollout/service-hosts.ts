@@ -1,8 +1,8 @@
 /** A group of two real cores, `peer-a` and `peer-b`, to which a test ships the versions of several services. */
 
-import { RolloutProgress } from '../../../../node/operator/rollout/rollout-progress.ts'
-import type { Status, StatusRequest } from '../../../../node/operator/status/status.ts'
-import { statusOf } from '../../../../node/operator/status/status-report.ts'
+import type { Status, StatusRequest } from '../../../../node/peer/status/report/status.ts'
+import { statusOf } from '../../../../node/peer/status/report/status-report.ts'
+import { RolloutProgress } from '../../../../node/peer/status/rollout/rollout-progress.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { Encoded } from '../../../../node/encoding/encoded-value.ts'
+import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import { answerKeyOf, argumentText } from '../../../../src/spec/model/deep-equality.ts'
 import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
 import { passed } from '../../../../src/spec/stages/plain-values.ts'

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { gatherPieces } from '../../../../../node/authoring/application/packed-release.ts'
 import { findArchiveRanges } from '../../../../../node/authoring/pack/application/archive-ranges.ts'
-import { createArchive, FIXED_HEADER, streamTar } from '../../../../../node/bundles/archive.ts'
+import { createArchive, FIXED_HEADER, streamTar } from '../../../../../node/peer/bundles/archive.ts'
 import { pieceRange } from '../../../../../src/upgrade/piece-lookup.ts'
 import { pieceTable } from '../../../../../src/upgrade/piece-table.ts'
 

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path'
 import { secretIn } from '../../../../../node/authoring/pack/checks/secrets.ts'
 import { pack as packUpgrade } from '../../../../../node/authoring/pack/pack.ts'
 import { packPrograms } from '../../../../../node/authoring/pack/programs/programs.ts'
-import { sealKey } from '../../../../../node/keys/encrypted-key.ts'
+import { sealKey } from '../../../../../node/peer/keys/encrypted-key.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../../src/index.ts'
 import { FAR, testFleet } from '../../../../src/upgrade/fleet.ts'
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { packPrograms } from '../../../../../node/authoring/pack/programs/programs.ts'
 import { defineUpgrade } from '../../../../../src/index.ts'
 import type { ServerRecipe } from '../../../../../src/upgrade/server-recipe.ts'
-import { Place } from '../../../host/fixture.ts'
+import { Place } from '../../../peer/processes/fixture.ts'
 
 describe('the scripts of an upgrade', () => {
   let place: Place

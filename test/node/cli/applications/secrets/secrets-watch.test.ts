@@ -7,7 +7,7 @@ import {
   readService
 } from '../../../../../node/cli/applications/secrets/secrets-verdict.ts'
 import { type Depth, HostWatch } from '../../../../../node/cli/applications/secrets/secrets-watch.ts'
-import type { Status } from '../../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../../node/peer/status/report/status.ts'
 import { defaultSchedule } from '../../../../../src/schedule/dsl.ts'
 
 /** The requests of one second, and the fields in which the host differs from a healthy one. */

@@ -10,7 +10,7 @@ import {
   type UndoneRelease
 } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
 import { decideUndo } from '../../../../../node/cli/applications/undo/undo-target.ts'
-import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../../../../node/peer/status/report/status.ts'
 import type { MigrationHistory } from '../../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../../src/upgrade/module-names.ts'

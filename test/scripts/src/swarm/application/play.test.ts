@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Status } from '../../../../../node/operator/status/status.ts'
+import type { Status } from '../../../../../node/peer/status/report/status.ts'
 import { SIDE_OBJECT } from '../../../../../scripts/src/swarm/application/chronicle.ts'
 import { playApplication } from '../../../../../scripts/src/swarm/application/play.ts'
 import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swarm/daemon.ts'

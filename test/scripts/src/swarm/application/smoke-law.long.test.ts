@@ -1,7 +1,7 @@
 /** Smoke tests on simulated peers, with the product's own status and commands (SPEC L53). The laws of the swarm apply throughout. */
 import assert from 'node:assert/strict'
-import { isBlamed } from '../../../../../node/cli/fleet/deploy/deploy-halt.ts'
-import { readOutcome } from '../../../../../node/cli/watching/wait.ts'
+import { isBlamed } from '../../../../../node/cli/deploy/deploy-halt.ts'
+import { readOutcome } from '../../../../../node/cli/monitoring/wait.ts'
 import { OBJECT } from '../../../../../scripts/src/swarm/application/chronicle.ts'
 import { ApplicationCommands } from '../../../../../scripts/src/swarm/application/commands.ts'
 import { ApplicationSite } from '../../../../../scripts/src/swarm/application/site.ts'

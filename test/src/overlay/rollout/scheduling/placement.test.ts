@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
-import { checkPlacements } from '../../../../../node/cli/fleet/deploy/deploy-placement.ts'
+import { checkPlacements } from '../../../../../node/cli/deploy/deploy-placement.ts'
+import { statusText } from '../../../../../node/cli/monitoring/status-text.ts'
 import { confirmHasten } from '../../../../../node/cli/rollout/hasten-warning.ts'
 import { checkHostRemoval } from '../../../../../node/cli/rollout/remove-from-host.ts'
-import { statusText } from '../../../../../node/cli/watching/status-text.ts'
-import { FIGURES } from '../../../../../node/http/metrics.ts'
-import { unreadiness } from '../../../../../node/http/readiness.ts'
-import { verdictOf } from '../../../../../node/operator/health/headline.ts'
-import { findServiceObstacle } from '../../../../../node/operator/health/patch-gate.ts'
-import { remediesOf } from '../../../../../node/operator/remedies/remedies.ts'
-import { forecast } from '../../../../../node/operator/rollout/forecast.ts'
+import { FIGURES } from '../../../../../node/peer/dashboard/metrics.ts'
+import { unreadiness } from '../../../../../node/peer/dashboard/readiness.ts'
+import { verdictOf } from '../../../../../node/peer/status/health/headline.ts'
+import { findServiceObstacle } from '../../../../../node/peer/status/health/patch-gate.ts'
+import { remediesOf } from '../../../../../node/peer/status/remedies/remedies.ts'
+import { forecast } from '../../../../../node/peer/status/rollout/forecast.ts'
 import {
   after,
   all,

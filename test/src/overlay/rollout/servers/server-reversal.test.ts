@@ -1,6 +1,6 @@
 /** What follows when `beforeStop` has run, but the old version keeps running. */
 import assert from 'node:assert/strict'
-import { findUnreversed } from '../../../../../node/daemon/reports/server-report.ts'
+import { findUnreversed } from '../../../../../node/peer/daemon/reports/server-report.ts'
 import { ClusterMember } from '../cluster-member.ts'
 
 /** Returns a member whose `beforeStop` hook is running, and a function that aborts the upgrade. */

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
-import { inVersion } from '../../../../../node/network/earlier-releases.ts'
-import { findLastingHalts } from '../../../../../node/operator/rollout/lasting-halts.ts'
+import { inVersion } from '../../../../../node/peer/network/earlier-releases.ts'
+import { findLastingHalts } from '../../../../../node/peer/status/rollout/lasting-halts.ts'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../../../../src/overlay/protocol/peer-defaults.ts'

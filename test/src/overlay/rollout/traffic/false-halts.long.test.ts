@@ -1,7 +1,7 @@
 /** Counts the good releases that the rule for broken routes halts, on two real cores with seeded traffic (SPEC S65). */
 import assert from 'node:assert/strict'
-import { CallMetrics } from '../../../../../node/daemon/calls/call-metrics.ts'
-import { ServedCalls } from '../../../../../node/daemon/calls/served-calls.ts'
+import { CallMetrics } from '../../../../../node/peer/daemon/calls/call-metrics.ts'
+import { ServedCalls } from '../../../../../node/peer/daemon/calls/served-calls.ts'
 import { WINDOW_MS } from '../../../../../src/overlay/protocol/call-sample.ts'
 import { Generator } from '../../../../../src/prng.ts'
 import { canary, guard } from '../../../../../src/schedule/dsl.ts'

@@ -1,0 +1,86 @@
+/** Finds what is valid in a service file, but will probably not work on the hosts as its author expects (SPEC U35). */
+import { findUnlikeGit, isBareName } from '../../../../src/upgrade/application/application-paths.ts'
+import { checkMissingNetwork } from '../../../authoring/application/guess/network-signs.ts'
+import { checkNodePins } from '../../../authoring/application/guess/node-pins.ts'
+import { Project } from '../../../authoring/application/guess/project.ts'
+import type { ReleaseRecord } from '../../../authoring/application/packed-release.ts'
+import type { ReleaseHosts } from '../../../authoring/application/release-hosts.ts'
+import type { Release } from '../../../authoring/application/release-plan.ts'
+import { listWorkers, markDirectories, type ServiceFile } from '../../../authoring/application/service-file.ts'
+import type { FoundFile } from '../../../authoring/pack/programs/file-trees.ts'
+
+/** A peer that does not report its Node.js is taken to have that of this command. */
+const listPeerNodes = ({ peers }: ReleaseHosts): string[] => [
+  ...new Set(peers.map(({ nodeVersion = process.versions.node }) => nodeVersion))
+]
+
+function warnOfNetwork({ settings }: ServiceFile, project: Project): string[] {
+  if (settings.needs?.network === true || settings.isOffline === true) return []
+  return checkMissingNetwork(project, { ...settings, workers: listWorkers(settings).map(({ command }) => command) })
+}
+
+function warnOfPatterns({ settings }: ServiceFile, key: 'scratch' | 'caches'): string[] {
+  return (settings[key] ?? []).flatMap((pattern) => {
+    const meaning = findUnlikeGit(pattern)
+    return meaning === undefined ? [] : `"${pattern}" in "${key}" does not work as in .gitignore: ${meaning}`
+  })
+}
+
+function warnOfLocalFiles(service: ServiceFile, project: Project): string[] {
+  const { dataFiles = [] } = service.settings
+  return markDirectories(service)
+    .filter((path) => isBareName(path) && !dataFiles.includes(path))
+    .filter((path) => project.isIgnored(path))
+    .map(
+      (path) =>
+        `a clone without the file ${path} would deploy it as a directory. Write it as { file: ${path} } in "data"`
+    )
+}
+
+export function listWarnings(service: ServiceFile, hosts: ReleaseHosts): string[] {
+  const { node } = service.settings
+  const project = new Project(service.directory)
+  return [
+    ...checkNodePins(project, node === undefined ? listPeerNodes(hosts) : [String(node.version)]),
+    ...warnOfNetwork(service, project),
+    ...warnOfPatterns(service, 'scratch'),
+    ...warnOfPatterns(service, 'caches'),
+    ...warnOfLocalFiles(service, project)
+  ]
+}
+
+/** Without `node`, the build gets the Node.js of this command, which need not be that of the peers. */
+export function describeForeignBuild(
+  { settings }: ServiceFile,
+  hosts: ReleaseHosts,
+  files: readonly FoundFile[]
+): string[] {
+  if (settings.node !== undefined || settings.build === undefined) return []
+  const [own] = process.versions.node.split('.')
+  const other = listPeerNodes(hosts).find((version) => !version.startsWith(`${own}.`))
+  if (other === undefined || !files.some(({ path }) => path.endsWith('.node'))) return []
+  return [
+    `the native modules were built with Node.js ${own}, but a host has ${other}. Choose one version with "node" in the service file`
+  ]
+}
+
+/** A host has only one version at a path, and a rollback runs whatever is there. */
+export function describeReplacedNode({ settings: { node } }: ServiceFile, restored: ReleaseRecord['node']): string[] {
+  if (node === undefined || node.path !== restored?.path) return []
+  if (node.version === restored.version || !node.path.startsWith('/')) return []
+  return [
+    `a rollback would run code for Node.js ${restored.version} on ${node.version}, unless you first put ${restored.version} back at ${node.path}`
+  ]
+}
+
+export async function listWarningsAfterBuild({
+  service,
+  hosts,
+  contents,
+  history,
+  restored
+}: Release): Promise<string[]> {
+  const record = service.settings.node && restored && (await history.recordOf(restored))
+  const ofBuild = contents.isPromoted ? [] : describeForeignBuild(service, hosts, contents.files)
+  return [...ofBuild, ...describeReplacedNode(service, record?.node)]
+}

@@ -1,0 +1,104 @@
+/** Implements `discard`, which deletes the states that a peer keeps after migrations, and all data of a removed service (SPEC L25, L30). */
+
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
+import { moveDirectory } from '../../base/files/directories.ts'
+import { canReach, takeRightsOf } from '../../base/files/owner-rights.ts'
+import { emptyDirectory, removeTree } from '../../base/files/removed-trees.ts'
+import { unreadable, unwritable } from '../../base/os/system-errors.ts'
+import {
+  discardPreviousState,
+  listGivenUpStates,
+  listPreviousStates
+} from '../../peer/daemon/objects/previous-states.ts'
+import { readStoredPeer, type StoredPeer } from '../../peer/store/stored-peer.ts'
+import { type Answer, withNotes } from '../command-output.ts'
+import { checkDirectory } from './rehearsal-commands.ts'
+
+interface Deleted {
+  object: string
+  version: number
+  path: string
+}
+
+/** The directories that may have a subdirectory for an object. */
+const PLACES = ['objects', 'kept', 'previous']
+
+/** @throws Refusal if a process of the service may still be using the data */
+function checkEnded({ ended, installed, takenOff, peer }: StoredPeer, object: string): void {
+  if (ended.includes(object) || !installed.some((one) => one.object === object)) return
+  const host = takenOff.includes(object) ? ['--host', peer] : []
+  throw new Refusal('StillNeeded', `${object} has been removed, but this peer has not ended it yet`, {
+    fix: [
+      option('wait', 'if the peer is running', step('wait for it', upstart`remove ${object} ${host}`)),
+      ...advise('repair', `otherwise, start the peer with release ${host.length > 0 ? '0.9.0' : '0.5.0'} or later`)
+    ]
+  })
+}
+
+/** Empties a directory, which may be a symlink to another disk. A state loses its name first, so that a part of it never looks complete. */
+async function empty(directory: string): Promise<void> {
+  for (const name of readdirSync(directory).filter((one) => /^\d+$/.test(one)))
+    moveDirectory(join(directory, name), join(directory, `discarded-${name}`))
+  await emptyDirectory(directory)
+}
+
+async function deleteData(data: string, { objects }: StoredPeer, object: string): Promise<Deleted[]> {
+  const version = objects.find((one) => one.object === object)?.current?.version ?? 0
+  const paths = PLACES.map((place) => join(data, place, object)).filter((path) => existsSync(path))
+  const owner = statSync(data)
+  // Root must not follow a symlink that the account of the peer has made.
+  const isReached = canReach(owner, data)
+  using _rights = isReached ? takeRightsOf(owner) : undefined
+  for (const path of paths) {
+    if (isReached) await empty(path).catch(unwritable(path))
+    // A mount point stays.
+    await removeTree(path).catch((error: unknown) => (hasCode(error, 'EBUSY') ? undefined : unwritable(path)(error)))
+  }
+  return paths.map((path) => ({ object, version, path }))
+}
+
+async function deleteStates(states: readonly Deleted[], otherwise: string): Promise<Answer> {
+  for (const state of states) await discardPreviousState(state)
+  const deleted = states.map(({ object, version, path }): Deleted => ({ object, version, path }))
+  const lines = deleted.map(
+    ({ object, version, path }) => `deleted the state of ${object} at version ${version}: ${path}`
+  )
+  return { json: { deleted }, text: lines.join('\n') || otherwise }
+}
+
+const listGivenUp = (data: string, object: string): Deleted[] =>
+  listGivenUpStates(resolve(data)).filter((one) => one.object === object)
+
+/** Data that was given up is the only copy of its writes, so the operator has to ask for its deletion by name (SPEC L31). */
+export async function discardGivenUp(data: string, object: string): Promise<Answer> {
+  await checkDirectory(data)
+  return await deleteStates(listGivenUp(data, object), `this peer keeps no data of ${object} that was given up`)
+}
+
+export async function discard(data: string, object: string): Promise<Answer> {
+  await checkDirectory(data)
+  const stored = await readStoredPeer(data)
+    .catch(unreadable(data, 'run the command as the account of the peer'))
+    .catch(toRefusal)
+  if (!(stored instanceof Refusal) && stored.removed.includes(object)) {
+    checkEnded(stored, object)
+    const deleted = await deleteData(resolve(data), stored, object)
+    const lines = deleted.map(({ path }) => `deleted the data of the removed service ${object}: ${path}`)
+    return { json: { deleted }, text: lines.join('\n') || `this peer has no data of the removed service ${object}` }
+  }
+  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
+  const answer = await deleteStates(states, `this peer keeps no state of ${object} from before a migration`)
+  const command = formatCommand(upstart`discard ${object} --given-up --data ${data}`)
+  return withNotes(answer, [
+    ...(listGivenUp(data, object).length > 0
+      ? [`the data that "undo --restore-data" has given up stays; to delete it too, run: ${command}`]
+      : []),
+    ...(stored instanceof Refusal
+      ? [`it is unknown whether ${object} has been removed, because ${stored.problem}`]
+      : [])
+  ])
+}

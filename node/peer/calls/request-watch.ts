@@ -1,0 +1,144 @@
+/**
+ * Decides how an HTTP request is counted (SPEC Y25). Every code path that forwards requests uses this class, so all of them
+ * count alike.
+ *
+ * A request counts as failed if an adapter throws, if the response breaks off, if the request hangs, or if the response has a
+ * failure status. The failure statuses are 500 to 599, unless the version's `failureStatuses` replaces them (`src/http-method.ts`).
+ * A request hangs if the service is silent for 30 seconds, or if the client gives up after at least half a second of silence. A
+ * hang is treated as status 504. A long poll (SPEC Y56) never hangs, and has no duration.
+ *
+ * A request is counted exactly once, as soon as its outcome is certain. Its duration is measured from the last byte of the
+ * request to the head of the response, because everything else depends on the client's speed. All times come from
+ * `performance.now`.
+ */
+import { CallError } from '../../../src/errors.ts'
+import { ABANDONED_MS, Abandonment, type CallCounter, hangError, isCancellation } from './call-counter.ts'
+
+/**
+ * A service that sends nothing for this long is considered hung, even if the client keeps waiting. The value is half the soak
+ * time of the default schedule.
+ */
+export const HANG_MS = 30_000
+/** A hang is counted as this HTTP status, which a proxy would send on a timeout. Exempting the status also exempts hangs. */
+const GATEWAY_TIMEOUT = 504
+
+/**
+ * A drain interrupts a long poll only after it has been silent for this long. The poll may be about to return data, or may be a write
+ * to the same path. Interrupting it then could lose a job that a queue was handing out.
+ */
+const PARKED_MS = 500
+const INTERRUPTED = new CallError('Cancelled', 'the long poll was interrupted, because the object is stopping')
+
+export interface RequestLine {
+  readonly method: string
+  /** The path and the query. */
+  readonly target: string
+}
+
+export interface WatchedResponse {
+  status: number
+  /** Whether the length of the body is declared. A body without a length may be a stream, in which silence is normal. */
+  hasLength: boolean
+  /** Whether the response has no natural end, like an event stream or an upgraded connection. */
+  isEndless: boolean
+  /** The error that an adapter responded with, if any. */
+  error?: CallError | undefined
+}
+
+export class RequestWatch {
+  readonly #counter: CallCounter
+  readonly #target: string
+  readonly #method: string
+  readonly #isLongPoll: boolean
+  /** When the last byte of the request, or the head of the response, has passed. The heartbeats of a stream do not count. */
+  #waitingSince: number
+  #progressAt: number
+  #response: WatchedResponse | undefined
+  #durationMs: number | undefined
+  #isCounted = false
+
+  /** @param target the path and query of the request */
+  constructor(counter: CallCounter, now: number, target = '', method = 'GET') {
+    this.#method = method
+    this.#target = target
+    this.#counter = counter
+    this.#isLongPoll = counter.isLongPoll?.(target) === true
+    this.#waitingSince = now
+    this.#progressAt = now
+  }
+
+  get line(): RequestLine {
+    return { method: this.#method, target: this.#target }
+  }
+
+  /** Whether this is a long poll that is still waiting for data. A response with a known length already has its data. */
+  get awaitsNews(): boolean {
+    const response = this.#response
+    return this.#isLongPoll && response?.hasLength !== true && response?.isEndless !== true
+  }
+
+  /** Whether another version can take the request without its client noticing, provided that it has no body. */
+  get isMovable(): boolean {
+    return this.awaitsNews && this.#method === 'GET' && this.#response === undefined
+  }
+
+  /** Whether a drain may interrupt the request instead of waiting for it. */
+  isParked(now: number): boolean {
+    return this.awaitsNews && now - this.#waitingSince >= PARKED_MS
+  }
+
+  /** Called when a drain interrupts a long poll, which is not the fault of the version. */
+  onInterrupted(now: number): void {
+    this.end(INTERRUPTED, now)
+  }
+
+  /** Called when a chunk of a body has been forwarded in either direction. */
+  onProgress(now: number): void {
+    this.#progressAt = now
+    if (this.#response === undefined) this.#waitingSince = now
+  }
+
+  onResponse(response: WatchedResponse, now: number): void {
+    this.#response = response
+    this.#durationMs = now - this.#progressAt
+    this.#progressAt = now
+    this.#waitingSince = now
+    const failure = response.error ?? this.#counter.failureOf(response.status)
+    if (failure !== undefined || response.isEndless) this.#count(failure, this.#durationMs)
+  }
+
+  /** Called about once a second while the client waits for the service. */
+  onWaiting(now: number): void {
+    this.#countHang(now, HANG_MS, hangError)
+  }
+
+  /** Called when the client disconnects while it is waiting for the service. */
+  onAbandoned(now: number): void {
+    this.#countHang(now, ABANDONED_MS, (waitedMs) => new Abandonment(waitedMs))
+  }
+
+  /** @param error The error, or undefined if the response was complete. */
+  end(error: unknown, now: number): void {
+    // A disconnect after the response head is not a failure. Disconnecting is the normal way to end a stream, and many clients
+    // read only the head.
+    const outcome = this.#response !== undefined && isCancellation(error) ? undefined : error
+    this.#count(outcome, this.#durationMs ?? now - this.#progressAt)
+  }
+
+  #countHang(now: number, leastMs: number, toError: (waitedMs: number) => CallError): void {
+    if (this.#isLongPoll) return
+    const waitedMs = now - this.#progressAt
+    if (this.#isCounted || waitedMs < leastMs || this.#response?.hasLength === false) return
+    if (this.#counter.failureOf(GATEWAY_TIMEOUT) !== undefined) this.#count(toError(waitedMs), waitedMs)
+  }
+
+  #count(error: unknown, durationMs: number): void {
+    if (this.#isCounted) return
+    this.#isCounted = true
+    this.#counter.count(error, this.#isLongPoll ? undefined : durationMs, {
+      method: this.#method,
+      target: this.#target,
+      status: this.#response?.status
+    })
+  }
+}

@@ -1,0 +1,19 @@
+/** What the daemon reads from the stores of earlier releases, and what it publishes only for peers of earlier releases (SPEC J3). */
+import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
+import { failureRate, isConclusive } from '../../../src/schedule/traffic-comparison.ts'
+
+/** Earlier releases did not record whether a peer had joined its fleet. In their stores, any stored upgrade proves that it had. */
+export const hasJoinedUnderEarlierRelease = (snapshot: ReadonlyMap<string, unknown>): boolean =>
+  [...snapshot.keys()].some((key) => key.startsWith('entry/'))
+
+/**
+ * Returns an object's failure rate in the format that earlier releases read, since they do not know the annex field `traffic`.
+ * @param round rounds a percentage, so that the annex rarely changes
+ */
+export function failingField(
+  recent: Parameters<typeof isConclusive>[0] | undefined,
+  round: (percent: number) => number
+): Pick<ObjectHealth, 'failing'> {
+  const percent = recent !== undefined && isConclusive(recent) ? round(Math.floor(100 * failureRate(recent))) : 0
+  return percent > 0 ? { failing: percent } : {}
+}

@@ -1,0 +1,431 @@
+/** The layer of the daemon that runs a peer's objects and handles outgoing and incoming calls. */
+
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { memoize } from '../../../src/caches.ts'
+import { shortPeer } from '../../../src/format.ts'
+import { HTTP_METHOD, isFailureStatus } from '../../../src/http-method.ts'
+import { MAX_PREVIOUS_STATES } from '../../../src/overlay/protocol/annex.ts'
+import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
+import { isPlacedElsewhere } from '../../../src/wait-kinds.ts'
+import { Applications } from '../../platform/applications/daemon/applications.ts'
+import { RehearsalService } from '../../platform/rehearsal/daemon/rehearsal-service.ts'
+import { StateGuard } from '../../platform/rescue/state-guard.ts'
+import { type Calls, createCalls } from '../calls/connections.ts'
+import { Router } from '../calls/router.ts'
+import type { Serve } from '../calls/server.ts'
+import type { ClassCounters } from '../dashboard/class-counters.ts'
+import type { ObjectProcess, Outward } from '../process-protocol/host.ts'
+import { throttled } from '../process-protocol/log-throttle.ts'
+import { SpareCode } from '../processes/spare-code.ts'
+import { AttributedCalls } from './calls/attributed-calls.ts'
+import { CallMetrics } from './calls/call-metrics.ts'
+import { CallerSideCalls } from './calls/caller-side-calls.ts'
+import { ErrorWords } from './calls/error-words.ts'
+import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
+import { Locality } from './calls/locality.ts'
+import { OperatorCalls } from './calls/operator-calls.ts'
+import { outgoingCallsOf } from './calls/outgoing-calls.ts'
+import { RouteWords, type WantedWords } from './calls/route-words.ts'
+import { type IsFailure, ServedCalls, type ServedCallsInit } from './calls/served-calls.ts'
+import {
+  absenceOf,
+  candidates,
+  entryOf,
+  isRemoved,
+  isRepeatable,
+  isServedElsewhere,
+  mayHostForCaller,
+  peersNamed,
+  versionsOf
+} from './calls/service-directory.ts'
+import { readHttpStatus } from './calls/tunnelled-requests.ts'
+import type { Monitors } from './monitors.ts'
+import { KeptStates } from './objects/kept-states.ts'
+import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
+import { PreviousStates } from './objects/previous-states.ts'
+import type { ObjectSite } from './objects/process-plans.ts'
+import { OldCalls } from './reports/old-calls.ts'
+import { findUnreversed } from './reports/server-report.ts'
+import type { Resources } from './resources.ts'
+import type { RunningCore } from './running-core.ts'
+
+/** The time limit for stopping an object when the daemon shuts down. */
+export const STOP_MS = 2_500
+
+type Below = Resources & RunningCore & Monitors
+type Restores = Pick<Applications, 'isOrdered' | 'listRestorable'>
+
+export interface ObjectsAndCalls {
+  readonly objects: ObjectSupervisor
+  readonly stateGuard: StateGuard
+  readonly applications: Applications
+  /** For each object, the fraction of its state that has been migrated. */
+  readonly progress: ReadonlyMap<string, number>
+  readonly metrics: CallMetrics
+  readonly served: ServedCalls
+  readonly counters: LazyClassCounters
+  readonly authorization: CallerAuthorization
+  readonly calls: Calls
+  readonly incomingCalls: IncomingCalls
+  readonly callerSideCalls: CallerSideCalls
+  readonly router: Router
+  readonly locality: Locality
+  readonly rehearsals: Pick<RehearsalService, 'details'>
+  /** Starts accepting calls from other peers and from clients. */
+  serveCalls(): Promise<void>
+  /** Stops the processes of objects and of caller-side simulation objects. Calling it again returns the same promise. */
+  stopObjects(): Promise<unknown>
+}
+
+export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
+  const { core, upcalls, changes, logs, post, conflict, annex } = below
+  const { metrics, served, isFailure } = createCounting(below, {
+    serving: (object) => objects.serving(object),
+    onFrontPage: (...response) => applications.frontPages.onServed(...response)
+  })
+
+  const attributed = new AttributedCalls({ post, isObject: (name) => core.log.schema.lineages.has(name) })
+  const nameOf = (peer: string): string => core.annexOf(peer).name ?? shortPeer(peer)
+  const progress = new Map<string, number>()
+  const counters = new LazyClassCounters(logs.objects)
+  const locality = createLocality(below, (object) => objects.hasDied(object))
+  const site = createSite(below, {
+    restores: () => applications,
+    outward: (object) => ({
+      // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
+      call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf }),
+      members: () => core.members(),
+      watchMembers: (changed) => changes.watch(changed),
+      // The fields are nested, so that hosted code cannot forge the daemon's log lines.
+      log: (message, fields) => logs.objects[message === CHANGED_VALUE ? 'warn' : 'info']({ object, fields }, message),
+      faulty: (version, reason) => {
+        attributed.onQuarantined(object, version, reason)
+        post({ type: 'quarantined', object, version, reason })
+      },
+      counted: (...counted) => counters.add(object, ...counted)
+    })
+  })
+  const applications: Applications = new Applications(below, site, (object) => objects.serving(object))
+  const writersOf = (object: string) => applications.writersOf(object)
+  const stateGuard = new StateGuard({ ...below, objects: () => objects, writersOf })
+  const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
+    extension: applications.extension,
+    stateGuard,
+    post: (event) => {
+      post(event)
+      if (event.type === 'died') annex.onDied(event)
+    },
+    progress: (object, fraction) => progress.set(object, fraction),
+    served,
+    stops: (object, attempt) => metrics.onStopped(object, attempt)
+  })
+  upcalls.on('run', (command) => objects.run(command))
+  const rehearsals = new RehearsalService({ ...below, objects, writersOf, previous: site.previous }, () =>
+    annex.publishChanges()
+  )
+  upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
+  annex.addFields(() => rehearsals.space.poll())
+  annex.addFields(() => rehearsals.poll())
+  annex.addFields(() => rehearsals.pollPrograms())
+
+  const authorization = new CallerAuthorization(core)
+  const called = reportCalls(below)
+  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post, attributed })
+  const operatorCalls = new OperatorCalls({ core, authorization, log: below.options.log })
+  const serve: Serve = (call) => {
+    const { refusal } = conflict
+    if (refusal === undefined) operatorCalls.note(call)
+    return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
+  }
+  const calls = createPeerCalls(below, objects, authorization)
+  const callerSideCalls = createCallerSideCalls(below, calls, objects, attributed)
+  const router: Router = createRouter(below, calls, callerSideCalls, locality, serve, isFailure)
+
+  let stopped: Promise<unknown> | undefined
+  return {
+    ...{ objects, stateGuard, progress, metrics, served, counters },
+    applications,
+    authorization,
+    calls,
+    incomingCalls,
+    callerSideCalls,
+    router,
+    locality,
+    rehearsals,
+    serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
+    stopObjects: () => {
+      operatorCalls.close()
+      attributed.close()
+      const stop = () =>
+        Promise.all([rehearsals.close(), applications.close(objects.close(STOP_MS)), callerSideCalls.close()])
+      stopped ??= applications.finishCommands(STOP_MS)?.then(stop) ?? stop()
+      return stopped
+    }
+  }
+}
+
+function createCounting(
+  { core, upcalls, post, changes, logs }: Below,
+  { serving, onFrontPage }: Pick<ObjectSupervisor, 'serving'> & Required<Pick<ServedCallsInit, 'onFrontPage'>>
+): { metrics: CallMetrics; served: ServedCalls; isFailure: IsFailure } {
+  const onError = (err: unknown): void =>
+    logs.objects.warn({ err }, 'the words of failing routes and errors stay hidden, because the code cannot be read')
+  const wordsOf = memoize(({ codeDirectory }: ObjectProcess) => new ErrorWords(codeDirectory!, onError))
+  const metrics = new CallMetrics({
+    post,
+    quoteError: (object, attempt, since) => {
+      const running = serving(object)
+      const error = running?.attempt === attempt ? running.process.quoteError?.(since) : undefined
+      return error && wordsOf(running!.process).show(error)
+    }
+  })
+  const routeWords = new RouteWords({ post, findWanted: () => findWantedWords(core, serving), onError })
+  changes.watch(() => void routeWords.lookUp())
+  upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
+  upcalls.on('readLoad', (object, report) => report(metrics.readLoad(object)))
+  const isFailure: IsFailure = (object, status) => isFailureStatus(status, serving(object)?.process.failureStatuses)
+  const published = (object: string) => core.objects.get(object)?.publishedTraffic?.recent
+  return { metrics, isFailure, served: new ServedCalls({ metrics, isFailure, published, onFrontPage, now: Date.now }) }
+}
+
+function findWantedWords(core: Below['core'], serving: ObjectSupervisor['serving']): WantedWords | undefined {
+  for (const [object, { traffic }] of core.objects) {
+    const words = traffic?.uncheckedWords ?? []
+    const directory = words.length === 0 ? undefined : serving(object)?.process.codeDirectory
+    if (directory !== undefined) return { object, words, directory }
+  }
+  return undefined
+}
+
+function createLocality(
+  { core, options, bundles, changes, logs }: Below,
+  hasDied: (object: string) => boolean
+): Locality {
+  return new Locality({ core, group: options.group, bundles, changes, hasDied, log: logs.objects })
+}
+
+function createSite(
+  { options, host, release, core, loop, logs, settings, annex, bundles }: Below,
+  { outward, restores }: Pick<ObjectSite, 'outward'> & { restores(): Restores }
+): ObjectSite {
+  const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
+    loop.alarm('StateKept', `${object}: ${text}`)
+    annex.publishChanges()
+  })
+  settings.add(() => kept.problems())
+  return {
+    host,
+    outward,
+    kept,
+    previous: createPreviousStates(options.data, logs.objects, { loop, bundles }, restores),
+    spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
+    directory: join(options.data, 'objects'),
+    peer: core.id,
+    group: options.group,
+    schema: (object, version) => core.schemaFor(object, version),
+    futureSchema: (object, version) => core.log.schemaOf(core.objects.get(object)?.state.simulated?.[version] ?? ''),
+    bundlePath: (sha256) => loop.bundles.codeOf(sha256),
+    repairCode: (object, version, since) =>
+      loop.bundles.repair(core.schemaFor(object, version).versions(object), since),
+    replaced: () => release.replaced()
+  }
+}
+
+function createSupervisor(
+  { options, sandbox, network, core, loop, upcalls, logs, settings }: Below,
+  site: ObjectSite,
+  locality: Locality,
+  handlers: Pick<ObjectSupervisorInit, 'extension' | 'stateGuard' | 'post' | 'progress' | 'served' | 'stops'>
+): ObjectSupervisor {
+  settings.add(() => findUnreversed(core))
+  return new ObjectSupervisor({
+    ...site,
+    ...handlers,
+    isConfined: sandbox.bwrap !== null,
+    ports: (object) => ({
+      addresses: options.portsAddresses,
+      ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
+      failed: warnRarely(logs.objects, object)
+    }),
+    isRollingOut: (object) => isRollingOut(core, object),
+    mustEnd: (reason) => upcalls.emit('replaced', reason),
+    isServedElsewhere: (object, { isFromGateway }) =>
+      (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
+      isServedElsewhere(core, object, (peer) => network.reachable(peer)),
+    forced: reportForcedStops(logs.objects, loop)
+  })
+}
+
+/** The report is posted before the upgrade continues, so that it spreads no later than the new version. */
+function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorInit['forced'] {
+  let forcedStops: Record<string, ForcedStop> = {}
+  const publish = (object: string, stop: ForcedStop): void => {
+    forcedStops = { ...forcedStops, [object]: stop }
+    loop.post({ type: 'annex', fields: { forcedStops } })
+  }
+  return (object, stop, route) => {
+    const { cut: calls, killedAfterMs } = stop
+    if (calls !== undefined)
+      log.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
+    if (killedAfterMs !== undefined)
+      log.warn({ object, killedAfterMs }, 'the application did not exit after its stop signal, and was killed')
+    const report = { ...stop, at: Date.now() }
+    publish(object, report)
+    // The upgrade must not wait while the code is searched for the words of the route.
+    route?.then(
+      (name) => forcedStops[object] === report && publish(object, { ...report, route: name }),
+      (err) =>
+        log.warn({ object, err }, 'the route of an aborted request stays hidden, because the code cannot be read')
+    )
+  }
+}
+
+function createPreviousStates(
+  data: string,
+  log: Logger,
+  { loop, bundles }: Pick<Below, 'loop' | 'bundles'>,
+  restores: () => Restores
+): PreviousStates {
+  return new PreviousStates({
+    data,
+    now: Date.now,
+    log: (message, fields) => log.info(fields, message),
+    removeSpareCode: () => bundles.awaitRoom(() => loop.makeRoom(undefined, false)),
+    isOrdered: (state) => restores().isOrdered(state),
+    listRestorable: (object) => restores().listRestorable(object),
+    publish: (states, givenUp, evicted) => {
+      const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
+      const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))
+      const evictedStates = selectPublished(evicted)?.map(({ object, version }) => ({ object, version }))
+      loop.post({ type: 'annex', fields: { previousStates, givenUpStates, evictedStates } })
+    }
+  })
+}
+
+/** Prefers the newest state of each object, so that the many releases of one service do not hide the state of another. */
+function selectPublished<State extends { object: string }>(states: readonly State[]): State[] | undefined {
+  const newest = new Set(new Map(states.map((one) => [one.object, one])).values())
+  const chosen = [...states.filter((one) => !newest.has(one)), ...newest].slice(-MAX_PREVIOUS_STATES)
+  return states.length === 0 ? undefined : states.filter((one) => chosen.includes(one))
+}
+
+const isUnsettled = ({ target, serving, why }: ObjectRecord): boolean =>
+  target > 0 || !serving || why?.kind === 'minReady'
+
+/** Returns true if this peer or a member of its group has a turn or a pending upgrade of the object, is not serving it, or has to stay ready. */
+function isRollingOut(core: Below['core'], object: string): boolean {
+  const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
+  if (core.members().some(({ peer }) => core.annexOf(peer).turn !== undefined)) return true
+  return [core.versionVector[object], ...others].some(
+    (one) => one !== undefined && !isPlacedElsewhere(one) && isUnsettled(one)
+  )
+}
+
+/** Returns a throttled logger, because every connection to a port may fail for the same reason. */
+function warnRarely(log: Logger, object: string): (reason: string) => void {
+  const warn = throttled((message) => log.warn({ object }, message))
+  return (reason) => warn(reason, {})
+}
+
+/** Returns a function that tells the fleet that a version is in use. */
+function reportCalls({ core, annex, snapshot, upcalls, post }: Below): (object: string, version: number) => void {
+  const oldCalls = new OldCalls({ core, annex, snapshot, post })
+  upcalls.on('settled', () => oldCalls.onSettled())
+  return (object, version) => {
+    post({ type: 'called', object, version })
+    oldCalls.onCalled(object, version)
+  }
+}
+
+function createPeerCalls(
+  { network, core, post }: Below,
+  objects: ObjectSupervisor,
+  authorization: CallerAuthorization
+): Calls {
+  return createCalls({
+    wires: network,
+    isForDrain: ({ from, ticket }) => objects.isDraining && authorization.isMember(from, ticket),
+    head: () => ({ head: core.log.head, statements: core.statements.digest }),
+    headSeen: (from, head, statements) => post({ type: 'head-seen', from, head, statements }),
+    unreached: (peer) => post({ type: 'unreached', peer }),
+    ticket: () => core.admission.own?.text
+  })
+}
+
+function createCallerSideCalls(
+  { host, release, core, loop, logs }: Below,
+  calls: Calls,
+  objects: ObjectSupervisor,
+  attributed: AttributedCalls
+): CallerSideCalls {
+  return new CallerSideCalls({
+    peer: core.id,
+    host: release.guarded(host),
+    calls,
+    attributed,
+    versions: (className, version) => versionsOf(core, className, version),
+    isReady: (sha256) => core.pieces.isReady(sha256),
+    bundlePath: (sha256) => loop.bundles.codeOf(sha256),
+    mayHost: (versions, version) => mayHostForCaller(core, versions, version),
+    place: (object, plan, needs) => objects.place(object, plan, needs),
+    log: logs.objects
+  })
+}
+
+function createRouter(
+  { network, core }: Below,
+  calls: Calls,
+  callerSideCalls: CallerSideCalls,
+  locality: Locality,
+  local: Serve,
+  isFailure: IsFailure
+): Router {
+  return new Router({
+    self: core.id,
+    calls,
+    local,
+    attempt: (candidate, call) => callerSideCalls.call(candidate, call),
+    isFailure: ({ class: className, version, method }, result) => {
+      const status = method === HTTP_METHOD ? readHttpStatus(result) : undefined
+      return status !== undefined && isFailure(core.resolve(className, version)?.object ?? className, status)
+    },
+    reachable: (peer) => network.reachable(peer),
+    candidates: (className, version, to) => candidates(core, className, version, to),
+    peersNamed: (name) => peersNamed(core, name),
+    gatewayCandidates: (className, version) => locality.gatewayCandidates(className, version),
+    warnAbout: (call, peer) => locality.warnAbout(call, peer),
+    roster: (group, number) => core.statements.roster(group, number),
+    entry: (className, version) => entryOf(core, className, version),
+    absence: (className, version) => absenceOf(core, className, version),
+    isRemoved: (className, version) => isRemoved(core, className, version),
+    idempotent: (className, version, method) => isRepeatable(core, className, version, method)
+  })
+}
+
+/** Holds the custom counters of classes. Few classes use counters, so the code is loaded on first use. */
+export class LazyClassCounters {
+  readonly #log: Logger
+  #loaded: ClassCounters | undefined
+
+  constructor(log: Logger) {
+    this.#log = log
+  }
+
+  /** Undefined until a class has used a counter. */
+  get loaded(): ClassCounters | undefined {
+    return this.#loaded
+  }
+
+  add(object: string, ...counted: Parameters<NonNullable<Outward['counted']>>): void {
+    import('../dashboard/class-counters.ts').then(
+      ({ ClassCounters }) => {
+        this.#loaded ??= new ClassCounters()
+        this.#loaded.add(object, ...counted)
+      },
+      (error) => this.#log.warn({ object, error: String(error) }, 'could not record the counters of a service')
+    )
+  }
+}

@@ -1,0 +1,37 @@
+/** The requests and calls that a rehearsal replays. Both kinds are plain data, so they can be passed to another process. */
+import { withoutId } from '../../../../src/overlay/protocol/route-window.ts'
+import type { RecordedRequest } from '../../../base/http/recorded-request.ts'
+import { operationOf } from '../../../platform/rehearsal/replay/operations.ts'
+
+export interface SampledCall {
+  class: string
+  version: number
+  method: string
+  /** The encoded list of arguments. */
+  args: Uint8Array
+  callId?: string
+}
+
+export type Sample = RecordedRequest | SampledCall
+
+export const isCall = (sample: Sample): sample is SampledCall => 'args' in sample
+
+const READING_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
+
+export const isReadingMethod = (httpMethod: string): boolean => READING_METHODS.has(httpMethod)
+
+/** Whether a header lets the service respond to a read with 304 and no body. */
+export const isCondition = ([name]: readonly [string, string]): boolean =>
+  /^if-(none-match|modified-since)$/i.test(name)
+
+/**
+ * Returns the method of a call, or the route of a request, such as "GET /invoices/*" or "POST /rpc#balance". A route may still
+ * contain users' data, because an id can look like a name.
+ * @param isLegacy whether to leave out the operation, as release 0.3.0 did
+ */
+export function routeOf(sample: Sample, isLegacy = false): string {
+  if (isCall(sample)) return sample.method
+  const path = sample.target.split('?', 1)[0]!.split('/').map(withoutId).join('/')
+  const operation = isLegacy ? '' : operationOf(sample)
+  return `${sample.method} ${path}${operation === '' ? '' : `#${operation}`}`
+}

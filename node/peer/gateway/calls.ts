@@ -1,0 +1,163 @@
+/** The routes of a `--gateway` listener: method calls to one version of a class, and their OpenAPI description. */
+import type { FastifyInstance } from 'fastify'
+import type { CallError } from '../../../src/errors.ts'
+import type { Interface } from '../../../src/upgrade/manifest.ts'
+import type { Value } from '../../../src/versions/author-api.ts'
+import { listOwnMethods } from '../../../src/versions/form-methods.ts'
+import { decodeForeign } from '../../base/encoding/cbor.ts'
+import { encodeValue } from '../../base/encoding/value-codec.ts'
+import { HttpError, refusedProblem } from '../../base/http/problem.ts'
+import {
+  CALL_HEADERS,
+  disconnectSignal,
+  type HttpCall,
+  MAX_BODY_BYTES,
+  performCall,
+  readBody
+} from '../../library/program/http-call.ts'
+import type { RoutedRequest, Router } from '../calls/router.ts'
+import type { FirstVersion, Pinned } from '../config/http-address.ts'
+import { route } from '../dashboard/base-server.ts'
+import type { MemoryBudget } from './memory-budget.ts'
+import type { Route, SettledRoute } from './passthrough.ts'
+
+/** The peer that a gateway calls through. */
+export interface CallingPeer {
+  call(request: RoutedRequest): Promise<Value>
+  /** Like `call`, but keeps a call without a target with this peer's data (SPEC N29). @default `call` */
+  callFromGateway?: Router['callFromGateway']
+  interfaceOf(className: string, version: number): Interface | undefined
+  /** It is needed only by listeners without a version. */
+  firstVersionOf?: FirstVersion
+  readonly id: string
+  /** Returns the current route for an HTTP request to the object. */
+  route(className: string, version: number): Route
+  /** Like `route`, but waits if the object is currently changing versions. */
+  settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute>
+  /** Counts an HTTP request that was refused instead of being routed. */
+  countRefusal(className: string, version: number, refusal: CallError): void
+}
+
+const WARNING_HEADER = 'upstart-warning'
+
+export function addCalls(
+  app: FastifyInstance,
+  pinned: Pinned,
+  { call, callFromGateway = call, interfaceOf }: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf'>,
+  budget: MemoryBudget
+): void {
+  const className = pinned.class
+  app.addHook('onRequest', async (_, reply) => void reply.header('cache-control', 'no-store'))
+  route(app, 'GET', '/openapi.json', () => {
+    const { version } = pinned
+    const known = interfaceOf(className, version)
+    if (known !== undefined) return openApi(className, version, known)
+    const detail = `this peer has not received version ${version} of ${className} yet; try again later`
+    throw new HttpError({ status: 503, title: 'Unavailable', detail, retryAfterMs: 1000 })
+  })
+  route(app, 'POST', `/call/${className}/:method(^\\w+$)`, async ({ raw, headers, params }, reply) => {
+    const { method } = params as { method: string }
+    const signal = disconnectSignal(reply.raw)
+    // A chunked body has no declared length, so assume the maximum.
+    const { 'content-length': length = headers['transfer-encoding'] === undefined ? 0 : MAX_BODY_BYTES } = headers
+    const reservedBytes = Math.min(Number(length), MAX_BODY_BYTES)
+    const refusal = budget.refusalOf(reservedBytes)
+    const setUsedBytes = budget.track(reply.raw)
+    if (refusal === undefined) setUsedBytes(reservedBytes)
+    const body = await readBody(raw, refusal)
+    // The call may wait for a long time, so it must not keep more than it uses.
+    setUsedBytes(body.length)
+    const onAttempt = (_: string, warning?: string): void => {
+      if (warning !== undefined) reply.header(WARNING_HEADER, warning)
+    }
+    const called = { class: className, version: pinned.version, method }
+    const answer = await perform(called, (request) => callFromGateway(request, onAttempt), { headers, body, signal })
+    setUsedBytes(body.length + answer.body.length)
+    reply.type(answer.type)
+    return answer.body
+  })
+  app.setNotFoundHandler(() => {
+    const detail = `this listener serves only POST /call/${className}/METHOD (for version ${pinned.version}) and GET /openapi.json`
+    throw new HttpError({ status: 404, title: 'NoSuchMethod', detail })
+  })
+}
+
+const CBOR = { decode: decodeForeign, encode: encodeValue }
+
+/** Builds the OpenAPI document. Arguments and results are untyped, because a class interface does not record their types. */
+function openApi(className: string, version: number, { methods }: Interface): Record<string, unknown> {
+  const parameters = Object.entries(CALL_HEADERS).map(([name, description]) => ({
+    name,
+    in: 'header',
+    description,
+    schema: { type: 'string' }
+  }))
+  const problem = { 'application/problem+json': { schema: { $ref: '#/components/schemas/Problem' } } }
+  const operation = (method: string, { kind }: Interface['methods'][string]) => ({
+    operationId: method,
+    description:
+      kind === 'observer'
+        ? 'Reads the state. It is safe to retry.'
+        : 'Changes the state. Retry only with the same upstart-call-id.',
+    parameters,
+    requestBody: {
+      description: 'Array of the arguments.',
+      content: { 'application/json': { schema: { type: 'array' } }, 'application/cbor': {} }
+    },
+    responses: {
+      200: {
+        description: 'Result of the method.',
+        headers: {
+          [WARNING_HEADER]: {
+            description: 'Present if a later call may not find this write.',
+            schema: { type: 'string' }
+          }
+        },
+        content: { 'application/json': { schema: {} }, 'application/cbor': {} }
+      },
+      default: { description: 'Error. "title" contains the name of the error.', content: problem }
+    }
+  })
+  const paths = listOwnMethods(methods).map((name) => [
+    `/call/${className}/${name}`,
+    { post: operation(name, methods[name]!) }
+  ])
+  return {
+    openapi: '3.1.0',
+    info: { title: className, version: String(version) },
+    paths: Object.fromEntries(paths),
+    components: { schemas: { Problem: PROBLEM } }
+  }
+}
+
+const PROBLEM = {
+  type: 'object',
+  required: ['type', 'title', 'status', 'detail'],
+  properties: {
+    type: { type: 'string' },
+    title: { type: 'string' },
+    status: { type: 'integer' },
+    detail: { type: 'string' },
+    retryAfterMs: { type: 'integer' },
+    executed: { enum: ['no', 'maybe'], description: 'Whether the call was executed.' }
+  }
+}
+
+/** Performs a call. If the request is refused before the call is made, the problem tells the client that nothing was executed. */
+async function perform(
+  called: Parameters<typeof performCall>[0],
+  call: Parameters<typeof performCall>[1],
+  request: HttpCall
+): ReturnType<typeof performCall> {
+  let isCalled = false
+  const noting: typeof call = (one) => {
+    isCalled = true
+    return call(one)
+  }
+  try {
+    return await performCall(called, noting, request, CBOR)
+  } catch (error) {
+    const problem = isCalled ? undefined : refusedProblem(error)
+    throw problem === undefined ? error : new HttpError({ ...problem, executed: 'no' })
+  }
+}

@@ -1,0 +1,51 @@
+/** Timeouts for requests to hosted processes and for calls. */
+import { CallError, notExecuted } from '../../../src/errors.ts'
+import { exactDuration } from '../../../src/schedule/duration.ts'
+import type { HostCall } from './host.ts'
+
+/** Rejects with `error()` if `promise` has not settled within `timeoutMs`. The underlying work is not cancelled. */
+export function within<T>(promise: Promise<T>, timeoutMs: number, error: () => Error): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(error()), timeoutMs)
+    promise.then(resolve, reject).finally(() => clearTimeout(timer))
+  })
+}
+
+/** Starts a countdown of `ms` milliseconds, and returns a function that reports the remaining time. */
+export function countdown(ms: number): () => number {
+  const end = performance.now() + ms
+  return () => end - performance.now()
+}
+
+const ONCE = { once: true }
+
+export type Awaited = Pick<HostCall, 'timeoutMs' | 'signal'>
+
+/** Throws if the call has already timed out or been cancelled. */
+export function checkAwaited({ timeoutMs, signal }: Awaited): void {
+  if (timeoutMs <= 0) throw notExecuted('DeadlineExceeded', 'no time was left for the call; it was not executed')
+  if (signal?.aborted) throw notExecuted('Cancelled', 'cancelled before it was executed')
+}
+
+/** Calls `end` when the call times out or is cancelled. Returns a function that stops watching. */
+export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallError) => void): () => void {
+  const stop = (): void => {
+    if (timer !== undefined) clearTimeout(timer)
+    signal?.removeEventListener('abort', over)
+  }
+  const over = (): void => {
+    stop()
+    const isCancelled = signal?.aborted && (signal.reason as Error | null)?.name !== 'DeadlineExceeded'
+    end(
+      isCancelled
+        ? new CallError('Cancelled', 'cancelled; it may have been executed')
+        : new CallError(
+            'DeadlineExceeded',
+            `no response within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
+          )
+    )
+  }
+  const timer = signal?.includesDeadline ? undefined : setTimeout(over, timeoutMs)
+  signal?.addEventListener('abort', over, ONCE)
+  return stop
+}

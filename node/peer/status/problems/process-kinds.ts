@@ -1,0 +1,42 @@
+/** The kinds of problems in how the processes of an application run (SPEC Y39, Y45). */
+import { formatSome } from '../../../../src/format.ts'
+import { ITS_HOST, option, step, upstart } from '../../../../src/remedy.ts'
+import { EARLY_EXIT_FIX, listEarlyExits } from '../applications/early-exits.ts'
+import { seeOutput } from '../remedies/peer-remedies.ts'
+import { nameIn } from '../report/peer-status.ts'
+import { derivedKind, reportedKind } from './kind-definition.ts'
+
+export const PROCESS_KINDS = {
+  'worker-exits': derivedKind({
+    title: 'a worker keeps exiting right after its start',
+    concern: 'setting',
+    find: ({ status }) =>
+      listEarlyExits(status).map(({ peer, object, name }) => ({
+        subject: { peer: peer.peer, object, name },
+        severity: 'poor',
+        facts: {}
+      })),
+    groupBy: ({ subject }) => `${subject.object} ${subject.name}`,
+    text: ({ subject }, { status, peers }) =>
+      `the worker ${subject.name} of ${subject.object} keeps exiting with 0 right after its start on ${formatSome(peers.map((peer) => nameIn(status, peer)))}, so its restarts are delayed`,
+    remedy: ({ subject }, { status }) => [
+      seeOutput(status, subject.object!, subject.peer),
+      option('repair', null, step(EARLY_EXIT_FIX))
+    ],
+    example: { subject: { object: 'Cart', name: 'jobs' }, severity: 'poor', facts: {} }
+  }),
+  'shared-host-name': reportedKind({
+    title: 'sandboxes cannot get host names of their own',
+    text: () =>
+      'sandboxes cannot get host names of their own, so a queue may take two workers for one and run jobs twice',
+    remedy: () => [
+      option('repair', null, step('install the systemd unit of this release', upstart`host update`)),
+      option(
+        'repair',
+        'if you maintain the unit or the container',
+        step('allow the system call sethostname, and restart the peer', null, ITS_HOST)
+      )
+    ],
+    example: { subject: {}, severity: 'poor', facts: {} }
+  })
+}

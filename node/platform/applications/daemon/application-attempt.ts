@@ -1,0 +1,132 @@
+/** What an application adds to the building of a new state: the spare code, the trial of `migrate`, and the restore of kept data. */
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
+import type { MigrateTrial } from '../../../../src/versions/in-place-transform.ts'
+import { readDescription } from '../../../peer/bundles/description-file.ts'
+import type { Running } from '../../../peer/daemon/calls/object-service.ts'
+import type { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
+import type {
+  AttemptExtension,
+  BegunAttempt,
+  OldState,
+  RehearsedStart
+} from '../../../peer/daemon/objects/extension.ts'
+import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
+import type { ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../../peer/process-protocol/host.ts'
+import { AttemptTrial } from './attempt-trial.ts'
+import { Restore } from './restore.ts'
+
+export interface ApplicationAttemptInit extends ObjectSite {
+  directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>
+  /** Returns a number that grows with each task, or undefined while a task of the object is running. */
+  countTasks(object: string): number | undefined
+  /** Returns the name of the kept state on which an object has to take a version, or undefined if it uses its current state. */
+  orderedCopy(object: string, version: number): string | undefined
+  /** Whether a rollback may start the old code without `revert`, because other hosts have seen no migration. */
+  isRevertNeedless(object: string, from: number, to: number): boolean
+}
+
+/**
+ * Belongs to one attempt of any object. Whether the attempt restores kept data is settled when it begins. The peer may delete the old
+ * state after the commit only if this class has found that neither the migration nor the start can have lost any data (SPEC Y31).
+ */
+export class ApplicationAttempt implements AttemptExtension {
+  readonly #init: ApplicationAttemptInit
+  readonly #attempt: BegunAttempt
+  readonly #findRehearsal: () => RehearsedStart | undefined
+  readonly #trial: AttemptTrial
+  readonly #restore: Restore | undefined
+
+  /** @param findRehearsal returns the last one on this peer. That of another peer says nothing about this peer's data. */
+  constructor(init: ApplicationAttemptInit, attempt: BegunAttempt, findRehearsal: () => RehearsedStart | undefined) {
+    const { object, version, isRestart } = attempt
+    this.#init = init
+    this.#attempt = attempt
+    this.#findRehearsal = findRehearsal
+    this.#trial = new AttemptTrial({
+      countTasks: () => init.countTasks(object),
+      tryMigrate: (from, signal) => this.#tryMigrate(from, signal)
+    })
+    // A restart of a version that has restored kept data must not restore that data again.
+    const copy = isRestart ? undefined : init.orderedCopy(object, version)
+    this.#restore = copy === undefined ? undefined : new Restore(init, attempt, copy)
+  }
+
+  get followsObject(): boolean {
+    return this.#restore === undefined
+  }
+
+  get #target(): LineageVersion | undefined {
+    const { object, version } = this.#attempt
+    return this.#init.schema(object, version).at(object, version)
+  }
+
+  async planTransform(from: OldState): Promise<TransformPlan> {
+    if (this.#restore !== undefined) return await this.#restore.planTransform(from)
+    const plan = await this.#planMigration(from)
+    const installs = plan.module !== null && decodeVersion(this.#target!.upgrade).installsCode
+    if (installs) await this.#init.spareCode?.(plan.object).lend(plan.newDirectory)
+    return plan
+  }
+
+  async #planMigration(from: OldState): Promise<TransformPlan> {
+    const { object, version } = this.#attempt
+    const plan = await this.#attempt.planTransform(from)
+    return { ...plan, isRevertNeedless: this.#init.isRevertNeedless(object, from.version, version) }
+  }
+
+  onWaiting(): void {
+    this.#trial.onWaiting()
+  }
+
+  beforeCopy(old: Running | undefined, future: readonly number[], interrupted: AbortSignal): Promise<void> {
+    return this.#trial.beforeCopy(old, future, interrupted)
+  }
+
+  /** Returns undefined unless the version is a release with `skipNoopMigrate`. */
+  async #tryMigrate(from: OldState, signal: AbortSignal): Promise<MigrateTrial | undefined> {
+    const { host, outward, spareCode, directories } = this.#init
+    const { object } = this.#attempt
+    const upgrade = this.#target?.upgrade
+    if (upgrade === undefined || decodeVersion(upgrade).kind !== 'release') return undefined
+    const plan = await this.#planMigration(from)
+    if (plan.module === null || readDescription(plan.module)?.skipNoopMigrate !== true) return undefined
+    const { runMigrateTrial } = await import('./migrate-trial.ts')
+    const log: Outward['log'] = (message, fields) => outward(object).log(message, { ...fields, trial: true })
+    return await runMigrateTrial({
+      ...{ host, plan, signal, log },
+      lendCode: async (directory) => await spareCode?.(object).lend(directory),
+      reclaimCode: (directory) => directories.reclaimCode(object, directory)
+    })
+  }
+
+  async beforeTransform(): Promise<MigrateTrial | undefined> {
+    return await this.#trial.beforeTransform()
+  }
+
+  async afterTransform(
+    from: OldState,
+    outcome: TransformProcess['outcome'],
+    process: ObjectProcess | undefined
+  ): Promise<void> {
+    const { previous, directories } = this.#init
+    if (this.#isLossless(from, outcome, process))
+      previous?.unmark(directories.pathOf(this.#attempt.object, from.attempt))
+    await this.#restore?.complete(from)
+  }
+
+  #isLossless(from: OldState, outcome: TransformProcess['outcome'], process: ObjectProcess | undefined): boolean {
+    if (outcome === undefined) return false
+    if (outcome.isDataChanged || outcome.replaced.length > 0) return false
+    return outcome.isStateless === true || this.#isStartHarmless(from, process)
+  }
+
+  /** Whether a rehearsal has observed that the start of the new version leaves this state's data unchanged. */
+  #isStartHarmless(from: OldState, process: ObjectProcess | undefined): boolean {
+    // No rehearsal has observed what a worker does to the data when it starts.
+    if (process === undefined || process.application?.workers !== undefined) return false
+    const rehearsal = this.#findRehearsal()
+    if (rehearsal?.isDataUnchanged !== true) return false
+    return rehearsal.attempt === from.attempt && rehearsal.entry === this.#target?.entry.hash
+  }
+}

@@ -1,0 +1,189 @@
+/**
+ * Restores the state of one service, and leaves the rest of the peer's data alone (SPEC D35). The state gets a directory with a
+ * new attempt number, and a copy of the store that names this directory then replaces the store. Like the commit of an upgrade,
+ * that one step makes the restore take effect, and the peer removes the other directory at its next start.
+ */
+import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
+import type { Move } from '../../base/files/copy-pass.ts'
+import { giveTree, moveDurably } from '../../base/files/directories.ts'
+import { syncNow, syncTree } from '../../base/files/file-sync.ts'
+import { mirror, type Pair } from '../../base/files/mirror.ts'
+import { removeTree } from '../../base/files/removed-trees.ts'
+import { storeFile } from '../../peer/store/data-directory.ts'
+import { lossDirectory } from '../../peer/store/rescue-files.ts'
+import { type InstalledObject, readStoredPeer, replaceObjectIn } from '../../peer/store/stored-peer.ts'
+import { type About, BUNDLE } from './contents.ts'
+
+const RESTORE_ALL = 'omit --service to restore the whole peer'
+
+export interface ServiceRestoreInit {
+  backup: string
+  about: About
+  data: string
+  draft: string
+  service: string
+}
+
+/** @throws Refusal if the backup has no data of the service, or if there is no peer to restore it to */
+export function checkService({ objects }: About, backup: string, data: string, service: string): void {
+  if (!Object.hasOwn(objects, service))
+    throw new UsageRefusal('WrongBackup', `${backup} has no service named ${service}`, {
+      fix: `choose another backup, or one of its services (${Object.keys(objects).join(', ') || 'it has none'})`
+    })
+  const { unit } = objects[service]!
+  if (unit !== undefined)
+    throw new UsageRefusal(
+      'WrongBackup',
+      `the data of ${service} belongs to ${unit}, so no backup of the peer contains it`,
+      {
+        fix: 'use the backup tools of that server'
+      }
+    )
+  if (!existsSync(storeFile(data)))
+    throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: `correct --data, or ${RESTORE_ALL}` })
+}
+
+export class ServiceRestore {
+  readonly #init: ServiceRestoreInit
+  /** What the store says about the service now. */
+  readonly #present: ObjectState
+  readonly #attempt: number
+  /** The files of the bundles that an older version may need, and that the peer no longer has. */
+  readonly #bundleFiles: string[]
+
+  /**
+   * Copies the peer's store into the draft. No peer can start while the draft exists.
+   * @throws Refusal if the data directory is not that of the peer that made the backup
+   */
+  static async begin(init: ServiceRestoreInit): Promise<ServiceRestore> {
+    const { backup, about, data, draft, service } = init
+    mkdirSync(presentIn(draft), { mode: 0o700 })
+    const stored = await readStoredPeer(data, presentIn(draft))
+    if (stored.peer !== about.peer || stored.fleet !== about.fleet)
+      throw new UsageRefusal(
+        'WrongBackup',
+        `${backup} is a backup of peer ${about.peer}, but ${data} belongs to another peer`,
+        {
+          fix: 'choose a backup of this peer'
+        }
+      )
+    const present = stored.installed.find(({ object }) => object === service)
+    if (present === undefined)
+      throw new Refusal('Usage', `the peer in ${data} does not run ${service}`, { fix: RESTORE_ALL })
+    if (stored.adoptions.get(service)?.step === 'returned')
+      throw new Refusal('Usage', `the data of ${service} is being returned to its original service`, {
+        fix: advise('repair', 'first finish returning the data', upstart`adopt ${service} --data ${data} --undo`)
+      })
+    return new ServiceRestore(init, present)
+  }
+
+  private constructor(init: ServiceRestoreInit, present: InstalledObject) {
+    const { backup, about, data, service } = init
+    const namesIn = (...path: string[]): string[] => (existsSync(join(...path)) ? readdirSync(join(...path)) : [])
+    const numbers = namesIn(data, 'objects', service).map((name) => Number.parseInt(name, 10) || 0)
+    this.#init = init
+    this.#present = present
+    this.#attempt = 1 + Math.max(present.attempts, present.current.attempt, ...numbers)
+    const held = new Set(namesIn(data, 'bundles'))
+    const saved = about.objects[service]!.version === present.current.version ? [] : namesIn(backup, 'bundles')
+    const lacking = new Set(saved.filter((name) => BUNDLE.test(name) && !held.has(name)))
+    // A bundle counts as unpacked once its directory is there, so that comes after its other files.
+    const others = saved.filter((name) => !lacking.has(name) && lacking.has(name.split('.', 1)[0]!))
+    this.#bundleFiles = [...others, ...lacking].map((name) => join('bundles', name))
+  }
+
+  /** The path of the state within the backup and the draft. */
+  get #saved(): string {
+    const { about, service } = this.#init
+    return join('objects', service, String(about.objects[service]!.attempt))
+  }
+  get #target(): string {
+    return join(this.#init.data, 'objects', this.#init.service, String(this.#attempt))
+  }
+
+  /** The parts of the backup that are needed. */
+  get parts(): string[] {
+    const { about, service } = this.#init
+    const code = (about.omittedCode?.[service]?.bundles ?? []).map((bundle) => join('bundles', bundle))
+    return [...new Set([storeFile(''), this.#saved, ...this.#bundleFiles, ...code])]
+  }
+  /** Where the backup's parts are copied to. */
+  get copy(): string {
+    return join(this.#init.draft, 'backup')
+  }
+  get pairs(): Pair[] {
+    return this.parts.map((path) => ({ from: join(this.#init.backup, path), to: join(this.copy, path) }))
+  }
+  /** Absolute symlinks follow the state to its new directory. */
+  get move(): Move {
+    const { about, data } = this.#init
+    return { from: join(about.data ?? data, this.#saved), to: this.#target }
+  }
+
+  /** Makes the copy of the store name the restored state, with the version that wrote it. The peer then upgrades as a late one does. */
+  async prepareStore(): Promise<void> {
+    const { backup, draft, service } = this.#init
+    const saved = (await readStoredPeer(this.copy, this.copy)).installed.find(({ object }) => object === service)
+    if (saved === undefined)
+      throw new Refusal('DamagedStore', `the store in ${backup} does not know ${service}`, {
+        fix: 'use another backup'
+      })
+    const { current, failures, handedOver } = this.#present
+    const { handedOver: _, ...restored } = saved
+    replaceObjectIn(presentIn(draft), {
+      ...restored,
+      // Whether a server has handed over is a fact about its cluster, which does not go back in time.
+      ...(handedOver && { handedOver }),
+      current: { ...saved.current, attempt: this.#attempt },
+      attempts: this.#attempt,
+      phase: { name: 'idle' },
+      interruptions: 0,
+      // A version that has failed here is still not tried again without an operator (L5).
+      failures: failures.filter(({ version }) => version > current!.version)
+    })
+  }
+
+  /** Moves everything but the store into place. None of it has an effect yet. */
+  async place(): Promise<void> {
+    const { data, draft } = this.#init
+    await syncTree(draft)
+    await moveInto(join(this.copy, this.#saved), this.#target)
+    for (const path of this.#bundleFiles.filter((one) => existsSync(join(this.copy, one))))
+      await moveInto(join(this.copy, path), join(data, path))
+  }
+
+  /** The caller holds the lock on the store. */
+  async commit(): Promise<void> {
+    const { data, draft, service } = this.#init
+    moveDurably(storeFile(presentIn(draft)), storeFile(data))
+    await removeTree(lossDirectory(data, service))
+  }
+}
+
+const presentIn = (draft: string): string => join(draft, 'present')
+
+/** Durably creates a directory for the owner of its parent. */
+function makeMissing(directory: string): void {
+  if (existsSync(directory)) return
+  makeMissing(dirname(directory))
+  mkdirSync(directory, { mode: 0o700 })
+  if (process.geteuid?.() === 0) giveTree(directory, statSync(dirname(directory)))
+  syncNow(dirname(directory))
+}
+
+async function moveInto(from: string, to: string): Promise<void> {
+  makeMissing(dirname(to))
+  await removeTree(to)
+  try {
+    moveDurably(from, to)
+  } catch (error) {
+    // An operator may have moved the objects or the bundles to another disk.
+    if (!hasCode(error, 'EXDEV')) throw error
+    await mirror([{ from, to }], { owner: 'original' })
+  }
+}

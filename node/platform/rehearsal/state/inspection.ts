@@ -1,0 +1,86 @@
+/**
+ * Reads the states of a rehearsal, in a sandboxed process. The rehearsed code has written these files, and SQLite follows what it
+ * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
+ */
+
+import { getOrInsert } from '../../../../src/caches.ts'
+import { filesOf, ObjectState } from '../../../base/sqlite/object-state.ts'
+import { ChangeWatch } from '../../applications/sandbox/change-watch.ts'
+import parkState from '../../applications/sandbox/parked-state.ts'
+import { listLaterWrites } from '../applications/later-writes.ts'
+import type { Outcome } from '../coverage.ts'
+import { type FormResult, REHEARSED } from '../form-trial.ts'
+import type { CollectionCounts } from '../report.ts'
+import { copyChanges } from './changed-copies.ts'
+import { type Inventory, listUnmatched, takeInventory } from './inventory.ts'
+import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
+import { findSchemaChanges } from './sqlite-schemas.ts'
+import { type Converted, listWritten, type Written } from './written-values.ts'
+
+export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
+  collections: CollectionCounts[]
+  /** For a release from a service file, what its old code would miss in the new schemas. */
+  schemas?: Pick<Outcome, 'findings' | 'gaps'>
+}
+
+/** How the states of one rehearsal are read. */
+export interface Reading {
+  isLegacy: boolean
+  /** The only paths that hold data, if the version says so. */
+  data?: readonly string[]
+  scratchTables?: readonly string[] | undefined
+}
+
+/** A state no longer changes once it is first compared, or else it is not compared again. */
+const inventories = new Map<string, Inventory>()
+
+const readState = (state: string, { data, scratchTables }: Reading): Inventory =>
+  takeInventory(state, data, scratchTables)
+
+const inventoryOf = (state: string, reading: Reading): Inventory =>
+  getOrInsert(inventories, state, () => readState(state, reading))
+
+const watches = new Map<string, ChangeWatch>()
+
+const INSPECTIONS = {
+  async beginWatch(state: string, data: readonly string[]): Promise<null> {
+    // A database that cannot be checkpointed counts as changed if the start checkpoints it.
+    watches.set(state, await ChangeWatch.begin(filesOf(state, 'object'), { data, scratch: [] }, () => undefined))
+    return null
+  },
+  /** Returns whether the data has changed since `beginWatch`. */
+  async endWatch(state: string): Promise<boolean> {
+    const watch = watches.get(state)
+    if (watch === undefined) throw new Error('the data was not being watched')
+    watches.delete(state)
+    return await watch.end()
+  },
+  count(snapshot: string, upgraded: string, reading: Reading): Counted {
+    const before = inventoryOf(snapshot, reading)
+    const after = readState(upgraded, reading)
+    const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
+    // A table that could not be counted must not be shown as absent.
+    const collections = countCollections(before, after).filter(
+      (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
+    )
+    gaps.push(...listUnmatched(reading.scratchTables ?? [], [before, after]))
+    return { findings, gaps, collections, ...(reading.data && { schemas: findSchemaChanges(before, after) }) }
+  },
+  compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
+    compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
+  listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
+    listWritten(inventoryOf(snapshot, reading), readState(written, reading), converted),
+  copyChanges,
+  listLaterWrites,
+  parkState,
+  readForm(directory: string): FormResult | null {
+    using store = new ObjectState(directory)
+    return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null
+  }
+}
+
+export type Inspections = typeof INSPECTIONS
+
+export default function inspect(name: keyof Inspections, ...args: unknown[]): unknown {
+  return Reflect.apply(INSPECTIONS[name], undefined, args)
+}

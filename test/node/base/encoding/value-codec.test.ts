@@ -1,0 +1,157 @@
+/** SPEC H3, H16, N3: the store returns a value as it was written, and the store in memory agrees with it. */
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { runInNewContext } from 'node:vm'
+import fc from 'fast-check'
+import { encodeArguments } from '../../../../node/base/encoding/call.ts'
+import { decodeForeign } from '../../../../node/base/encoding/cbor.ts'
+import { encodeValue } from '../../../../node/base/encoding/value-codec.ts'
+import { ObjectState } from '../../../../node/base/sqlite/object-state.ts'
+import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
+import { encodedBytes, passed } from '../../../../src/spec/stages/plain-values.ts'
+import type { KeyValueStore, Value } from '../../../../src/versions/author-api.ts'
+import { findInexact } from '../../../../src/versions/exact-values.ts'
+import { releasedModule } from '../../library/forms/packed-histories.ts'
+import { assertSameValue, CHANGED, EXACT, MARKED, REFUSED } from './odd-values.ts'
+
+const leaf = fc.oneof(
+  fc.constantFrom(...Object.values({ ...EXACT, ...CHANGED, ...REFUSED })),
+  fc.constantFrom(...Object.values(EXACT)),
+  fc.string({ unit: 'binary', maxLength: 80, size: 'max' }),
+  fc.double(),
+  fc.maxSafeInteger(),
+  fc.integer(),
+  fc.bigInt(),
+  fc.date()
+)
+const { value: anyValue } = fc.letrec((tie) => ({
+  value: fc.oneof({ depthSize: 'small' }, leaf, tie('list'), tie('record')),
+  list: fc.array(tie('value'), { maxLength: 3 }),
+  record: fc.dictionary(fc.string(), tie('value'), { maxKeys: 3 })
+}))
+
+function readBack(store: KeyValueStore, value: unknown): { value: Value } | { refused: string } {
+  try {
+    store.put('key', value as Value)
+  } catch (error) {
+    return { refused: (error as Error).name }
+  }
+  return { value: store.get('key') }
+}
+
+describe('values in the store', () => {
+  let directory: string
+  let state: ObjectState
+  const memory = new MemoryStore()
+  const stores = (space: string) => [state.space(space), memory.space(space)] as const
+  before(() => {
+    directory = mkdtempSync(join(tmpdir(), 'upstart-values-'))
+    state = new ObjectState(join(directory, 'state'))
+    state.begin()
+    memory.begin()
+  })
+  after(() => {
+    state.drop()
+    rmSync(directory, { recursive: true })
+  })
+
+  it('H16: exactly the values that would be changed or refused are found', () => {
+    for (const [name, value] of Object.entries(EXACT)) assert.equal(findInexact(value), undefined, name)
+    for (const [name, value] of Object.entries({ ...CHANGED, ...REFUSED })) assert.ok(findInexact(value), name)
+    for (const [name, value] of Object.entries(CHANGED)) assert.ok('value' in readBack(state.space('a'), value), name)
+    assert.deepEqual(findInexact({ rows: [1, { at: new Map() }] })?.path, ['rows', '1', 'at'])
+    assert.equal(findInexact(runInNewContext('({ list: [new Date(1), new Uint8Array(1)] })')), undefined)
+  })
+
+  it('H16: the dates of fake timers are dates', () => {
+    const RealDate = Date
+    globalThis.Date = class ClockDate extends RealDate {} as DateConstructor
+    try {
+      assert.equal(findInexact([new Date(1), new RealDate(1)]), undefined)
+    } finally {
+      globalThis.Date = RealDate
+    }
+  })
+
+  it('H16: a value that is not found comes back equal, and both stores treat every value alike', () => {
+    const [real, inMemory] = stores('values')
+    fc.assert(
+      fc.property(anyValue, (value) => {
+        const outcome = readBack(real, value)
+        assertSameValue(readBack(inMemory, value), outcome)
+        if (findInexact(value) === undefined) assertSameValue(outcome, { value })
+        if ('value' in outcome && findInexact(value) === undefined)
+          assert.equal(encodedBytes(passed(value as Value)), encodeValue(value).length)
+      }),
+      { numRuns: 1_000, seed: 1 }
+    )
+  })
+
+  it('H3: both stores find the same keys in the same order', () => {
+    const unit = fc.constantFrom('a', '\0', '\ufeff', '\ufffd', '\uffff', '😀', '😁', '\ud83d')
+    const key = fc.string({ unit, maxLength: 3 })
+    let runs = 0
+    fc.assert(
+      fc.property(fc.array(key, { maxLength: 12 }), key, key, key, (keys, prefix, after, other) => {
+        const [real, inMemory] = stores(`keys-${runs++}`).map((store) => {
+          for (const one of keys) if (one !== '' && one.isWellFormed()) store.put(one, one)
+          const found = store.get(other)
+          store.delete(other)
+          return [found, ...[{}, { prefix }, { after }, { prefix, after }].map((query) => [...store.entries(query)])]
+        })
+        assert.deepEqual(real, inMemory)
+      }),
+      { numRuns: 500, seed: 1 }
+    )
+  })
+
+  it('both stores refuse too many objects and too many bytes', () => {
+    for (const store of stores('limits')) {
+      assert.deepEqual(readBack(store, new Array(500_000).fill([])), { refused: 'Malformed' })
+      assert.deepEqual(readBack(store, '€'.repeat(3_000_000)), { refused: 'PayloadTooLarge' })
+    }
+  })
+
+  it('H16: without the native decoder new entries keep their marks, and those of an earlier release read as before', async () => {
+    const release = '0.1.0-a511d902'
+    await releasedModule(directory, release, 'encoding/cbor.js')
+    const program = `
+const { ObjectState: Earlier } = await import('${join(directory, release, 'package/dist/node/host/object-state.js')}')
+const { ObjectState: Present } = await import('${import.meta.resolve('../../../../node/base/sqlite/object-state.ts')}')
+const { Encoded } = await import('${import.meta.resolve('../../../../node/base/encoding/encoded-value.ts')}')
+const marked = ${JSON.stringify(MARKED)}
+const values = [marked, [marked], { marked }, Array(300).fill(marked), marked.repeat(500), 'hi \\ud83d']
+function using(State, written, read) {
+  const state = new State('${join(directory, 'earlier')}', { bulk: true })
+  const store = state.space('object')
+  if (written) values.forEach((value, at) => store.put(written + at, value))
+  const found = [...store.entries({ prefix: read })].map(([, value]) => value)
+  state.close()
+  return found
+}
+const before = using(Earlier, 'old/', 'old/')
+const found = { before, after: using(Present, 'new/', 'old/'), exact: using(Present, '', 'new/'), back: using(Earlier, '', 'new/') }
+console.log(JSON.stringify({ ...found, values, sent: Encoded.of(values).value }))`
+    const env = { ...process.env, CBOR_NATIVE_ACCELERATION_DISABLED: 'true' }
+    const { before, after, exact, back, values, sent } = JSON.parse(
+      execFileSync(process.execPath, ['--input-type=module', '-e', program], {
+        env,
+        encoding: 'utf8',
+        maxBuffer: 2 ** 24
+      })
+    )
+    assert.equal(before[0], MARKED.slice(1))
+    assert.deepEqual(after, before)
+    assert.deepEqual(back, before)
+    for (const found of [exact, sent]) assert.deepEqual(found.slice(0, -1), values.slice(0, -1))
+  })
+
+  it('N3: a string that is not Unicode is refused before a call is sent', () => {
+    const call = { class: 'Shop', method: 'put', version: 1, args: ['\ud83d'] }
+    assert.throws(() => encodeArguments(call), { name: 'ApplicationError' })
+    assert.throws(() => decodeForeign(Uint8Array.of(0x81, 0x61, 0xff)), { name: 'Malformed' })
+  })
+})

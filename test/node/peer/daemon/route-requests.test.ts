@@ -1,0 +1,63 @@
+/** The daemon's part in judging routes: it sees redirect loops, and looks up the words that may be shown. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type CallCounter, REDIRECT_LOOP } from '../../../../node/peer/calls/call-counter.ts'
+import { RequestWatch } from '../../../../node/peer/calls/request-watch.ts'
+import { RouteWords, showRoute } from '../../../../node/peer/daemon/calls/route-words.ts'
+import { TunnelledRequests } from '../../../../node/peer/daemon/calls/tunnelled-requests.ts'
+import { watchResponse } from '../../../../node/peer/gateway/watched-response.ts'
+import { createMask } from '../../../../node/peer/processes/secret-mask.ts'
+
+type Fields = Record<string, string>
+
+const toText = (first: string, fields: Fields): string =>
+  [first, ...Object.entries(fields).map((pair) => pair.join(': ')), ''].join('\r\n')
+
+/** Returns whether a redirect counts as a loop, on the direct way and through another peer. */
+function countRedirect(method: string, sent: Fields, received: Fields): boolean[] {
+  const errors: unknown[] = []
+  const counter: CallCounter = { count: (error) => errors.push(error), failureOf: () => undefined }
+  const request = { host: 'shop.test', ...sent }
+  const watch = new RequestWatch(counter, 0, '/cart', method)
+  const head = { method, target: '/cart', text: `${toText(`${method} /cart HTTP/1.1`, request)}\r\n` }
+  watchResponse(watch, head as any, { status: 301, length: 0, text: toText('HTTP/1.1 301 Moved', received) } as any)
+  watch.end(undefined, 1)
+  const opening = { step: 'open', id: 'a', method, path: '/cart', headers: Object.entries(request) }
+  const onEnded = new TunnelledRequests().onCall({ value: [opening] } as any, counter, {})!
+  onEnded({ value: { status: 301, headers: Object.entries(received) } } as any, undefined)
+  return errors.map((error) => error === REDIRECT_LOOP)
+}
+
+describe('the requests of an application', () => {
+  it('Y25: a GET that is redirected to its own URL without a new cookie has failed', () => {
+    const location = 'https://shop.test/cart'
+    const secure = { 'x-forwarded-proto': 'https' }
+    assert.deepEqual(countRedirect('GET', secure, { location }), [true, true])
+    assert.deepEqual(countRedirect('GET', { cookie: 'a=1' }, { location: '/cart', 'set-cookie': 'a=1' }), [true, true])
+    assert.deepEqual(countRedirect('GET', {}, { location }), [false, false])
+    assert.deepEqual(countRedirect('GET', secure, { location, 'set-cookie': 'a=1' }), [false, false])
+    assert.deepEqual(countRedirect('POST', secure, { location }), [false, false])
+  })
+
+  it('S65: only the words of a route that occur in the code may be shown', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'route-words-'))
+    try {
+      writeFileSync(join(directory, 'server.js'), 'app.get("/patients/:name", post.addComment)')
+      const wanted = [{ object: 'Shop', words: ['patients', 'jane.doe', 'post.addComment'], directory }]
+      const event = await new Promise<any>((post, onError) => {
+        void new RouteWords({ findWanted: () => wanted.pop(), post, onError }).lookUp()
+      })
+      assert.deepEqual(Object.fromEntries(event.words), {
+        patients: 'patients',
+        'jane.doe': '*.*',
+        'post.addComment': 'post.addComment'
+      })
+      const process = { codeDirectory: directory, maskSecrets: createMask([['FEED_SECRET', 'name']]) }
+      assert.equal(await showRoute('GET /patients/name/jane', process), 'GET /patients/*/*')
+    } finally {
+      rmSync(directory, { recursive: true })
+    }
+  })
+})

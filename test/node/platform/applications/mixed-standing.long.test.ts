@@ -1,0 +1,153 @@
+/** Fleets in which one peer runs an earlier release, and so judges versions by other rules (SPEC L52, U34, U35, U40). */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { until } from '../../../harness/fleet.ts'
+import { FrozenRelease } from '../../../harness/frozen-release.ts'
+import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
+
+const BOUND_MS = 300_000
+const SETTINGS = 'hosts: each\nrehearse: none\nschedule: immediately'
+
+let fleet: TillFleet
+
+/** Runs a fleet for the enclosing suite. The first of its two hosts runs the earlier release. */
+function useFleetWith(release: string): void {
+  let earlier: FrozenRelease
+  before(async () => {
+    fleet = new TillFleet()
+    earlier = new FrozenRelease(release, {})
+    const labels = ['till-1', 'till-2'].map((name) => ['--label', `till=${name}`])
+    await fleet.start(labels, { UPSTART_TEST_SPEED: '5' }, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
+  })
+  after(async () => {
+    await fleet.close()
+    earlier.remove()
+  })
+}
+
+async function sign(asked: Till, ...args: string[]): Promise<string> {
+  const { code, out, error } = await fleet.signAt([asked], ...args)
+  assert.equal(code, 0, error + out)
+  return error + out
+}
+
+async function untilAllServe(release: number): Promise<void> {
+  for (const till of fleet.tills) {
+    await fleet.untilServes(till, release)
+    await fleet.sell(till)
+  }
+}
+
+/** A command changes the working directory of this process, so the hosts are asked one at a time. */
+async function listStandings(version: number): Promise<(string | undefined)[]> {
+  const standings: (string | undefined)[] = []
+  for (const till of fleet.tills) standings.push((await fleet.status([till])).log[version - 1]?.standing)
+  return standings
+}
+
+/** Deploys the correction of the version after `good`, and rolls it back. */
+async function correctAndRollBack(asked: Till, good: number, settings: string): Promise<void> {
+  fleet.commit(good + 2, settings)
+  assert.match(
+    await sign(asked, 'deploy'),
+    new RegExp(`restores version ${good}\\b.*corrects version ${good + 1}\\b`, 's')
+  )
+  await untilAllServe(good + 2)
+
+  await sign(asked, 'undo')
+  await untilAllServe(good)
+}
+
+describe('the standing in a fleet with release 0.7.0, whose status reports none', function () {
+  this.timeout(900_000)
+  useFleetWith('0.7.0-f8973a7f')
+
+  /** The release fails on the other host, so the asked one is halted by the report of another release of upstart-peer. */
+  async function halt(asked: Till, version: number): Promise<void> {
+    await sign(asked, 'hold', asked.name)
+    fleet.commitFiles(version, { 'server.cjs': 'process.exit(1)' })
+    assert.notEqual((await fleet.signAt([asked], 'deploy')).code, 0)
+    const read = () => fleet.status([asked])
+    const hasFailed = async () =>
+      (await read()).peers.some(({ objects }) => objects['Till']!.failed.some((one) => one.version === version))
+    await until('the failure is known', hasFailed, BOUND_MS)
+    await fleet.signAt([asked], 'unhold', asked.name)
+    await until('the guard halts the host', async () => (await read()).objects['Till']!.why?.kind === 'guard', BOUND_MS)
+  }
+
+  it('U34: releases, halts, corrects and rolls back through a peer of either release', async () => {
+    const [old, present] = fleet.tills as [Till, Till]
+    for (const [asked, good] of [
+      [old, 1],
+      [present, 5]
+    ] as const) {
+      fleet.commit(good, SETTINGS)
+      assert.match(await sign(asked, 'deploy'), /upstart-peer 0\.7\.0 on till-1 \S+ lacks/)
+      await untilAllServe(good)
+
+      await halt(asked, good + 1)
+      assert.deepEqual(await listStandings(good + 1), [undefined, 'faulty'])
+
+      await correctAndRollBack(asked, good, SETTINGS)
+    }
+    for (const till of fleet.tills) assert.deepEqual([till.sales.length, await fleet.listLost(till)], [6, []])
+  })
+})
+
+describe('the standing in a fleet with release 0.8.0', function () {
+  this.timeout(900_000)
+  this.bail(true)
+  useFleetWith('0.8.0-4f8e6b3e')
+
+  const SALES = 15
+  const withCanary = ({ name }: Till, soak: string): string =>
+    `hosts: each\nrehearse: none\nschedule: { canary: { where: { till: ${name} }, soak: ${soak} } }`
+  /** This release starts and passes its health check, so only the canary's requests can show its fault. */
+  const failingSales = (release: number): string => `require('node:http').createServer(({ url }, response) => {
+    response.writeHead(url.startsWith('/sell/') ? 500 : 200).end('${release}')
+  }).listen(process.env.PORT)`
+
+  async function sellMany(till: Till): Promise<void> {
+    for (let sold = 0; sold < SALES; sold++) await fleet.sell(till)
+  }
+
+  async function untilAllSay(version: number, standing: string): Promise<void> {
+    const read = () => listStandings(version)
+    const agree = async () => (await read()).every((one) => one === standing)
+    await until(`version ${version} is ${standing} on both hosts`, agree, BOUND_MS, read)
+  }
+
+  // The commands ask the host that is not the canary, so they depend on the reports of the other release.
+  for (const [at, release] of ['0.8.0', 'this release'].entries())
+    it(`U34: releases, halts, corrects and rolls back with a canary of ${release}`, async () => {
+      const canary = fleet.tills[at]!
+      const asked = fleet.tills[1 - at]!
+      const good = (await fleet.status()).log.length + 1
+      const faulty = good + 1
+      fleet.commit(good, withCanary(canary, '2s'))
+      await sign(asked, 'deploy')
+      await untilAllServe(good)
+      for (const till of fleet.tills) await sellMany(till)
+      await untilAllSay(good, 'good')
+
+      fleet.commit(faulty, withCanary(canary, '1h'))
+      fleet.commitFiles(faulty, { 'server.cjs': failingSales(faulty) })
+      assert.notEqual((await fleet.signAt([asked], 'deploy', '--for', '1s')).code, 0)
+      await fleet.untilServes(canary, faulty)
+      const readHalts = async () => (await fleet.status([asked])).halts ?? []
+      const isHalted = async (): Promise<boolean> => {
+        await sellMany(canary)
+        return (await readHalts()).some(({ version }) => version === faulty)
+      }
+      await until('the roll-out is halted', isHalted, BOUND_MS)
+      assert.partialDeepStrictEqual(await readHalts(), [{ version: faulty, peers: [canary.daemon.peer], waiting: 1 }])
+      await untilAllSay(faulty, 'faulty')
+      assert.ok(await fleet.serves(asked, good))
+
+      await correctAndRollBack(asked, good, withCanary(canary, '2s'))
+      await untilAllSay(faulty, 'withdrawn')
+      assert.deepEqual(await listStandings(good), ['good', 'good'])
+      for (const till of fleet.tills)
+        assert.deepEqual([till.sales.length, await fleet.listLost(till)], [(at + 1) * (SALES + 3), []])
+    })
+})

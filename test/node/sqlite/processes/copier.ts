@@ -1,8 +1,0 @@
-/** Runs one pass of a copy for each message, and responds with its result. Usage: copier.ts FROM TO */
-import { CopiedFiles } from '../../../../node/files/copied-files.ts'
-import { mirror } from '../../../../node/files/mirror.ts'
-import { DatabaseTracker } from '../../../../node/sqlite/database-tracker.ts'
-
-const [from, to] = process.argv.slice(2) as [string, string]
-const init = { copied: new CopiedFiles(), tracker: new DatabaseTracker({ leastBytes: 1, maxWalBytes: 2 ** 20 }) }
-process.on('message', async () => process.send!(await mirror([{ from, to }], init)))
