@@ -5,15 +5,15 @@
  * `package.tar.zst` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
  * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
  *
- * `stored.tar.zst` contains the data that a fleet of that release stored (see `scripts/src/release-fixtures/stored.ts`). It also
+ * `stored.tar.zst` contains the data that a fleet of that release stored (see `test/rigs/release-fixtures/stored.ts`). It also
  * contains that release's output for the hand-written programs in the `programs` directory, which use its API.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { store } from './src/release-fixtures/stored.ts'
-import { packPackage, packStored } from './src/release-fixtures/stored-archive.ts'
+import { store } from '../test/rigs/release-fixtures/stored.ts'
+import { packPackage, packStored } from '../test/rigs/release-fixtures/stored-archive.ts'
 
 const [commit, name] = process.argv.slice(2)
 if (commit === undefined || name === undefined) throw new Error('usage: node scripts/freeze.ts COMMIT NAME')

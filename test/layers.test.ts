@@ -279,7 +279,7 @@ describe('layers', () => {
 
   it('there are no import cycles', () => {
     const imported = new Map(
-      globSync('{src,node,sim,scripts/src}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
+      globSync('{src,node,sim,scripts/src,test/rigs}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
     )
     // Repeatedly remove the files that import no remaining file. Only cycles and their importers are left.
     for (let size = Number.POSITIVE_INFINITY; imported.size < size; ) {

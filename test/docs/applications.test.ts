@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { parse } from 'yaml'
 import { parseServiceFile, writtenNameOf } from '../../node/authoring/application/service-file.ts'
 import { programVariables } from '../../node/library/program/host-variables.ts'
-import { MEDIAWIKI_KEYS, SERVER_FILES } from '../../scripts/src/apps/drivers/mediawiki.ts'
 import { applicationSchema, FEATURE_KEYS, featureOf } from '../../src/upgrade/application/application.ts'
+import { MEDIAWIKI_KEYS, SERVER_FILES } from '../rigs/apps/drivers/mediawiki.ts'
 import { blocksOf, blocksUnder, readPage } from './pages.ts'
 
 describe('docs/tasks/frameworks.md', () => {

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { GUIDE_STEPS, guideCommands } from '../../scripts/src/hosts/guide-run.ts'
-import { commandsUnder } from '../../scripts/src/hosts/site.ts'
+import { GUIDE_STEPS, guideCommands } from '../rigs/hosts/guide-run.ts'
+import { commandsUnder } from '../rigs/hosts/site.ts'
 import { blocksOf, commandsOf, readPage } from './pages.ts'
 
 describe('the sections of the manual that scripts/hosts runs', () => {
   it('each exists exactly once, and has commands', () => {
-    const titles = globSync(join(import.meta.dirname, '../../scripts/src/hosts/*.ts')).flatMap((path) =>
+    const titles = globSync(join(import.meta.dirname, '../rigs/hosts/*.ts')).flatMap((path) =>
       [...readFileSync(path, 'utf8').matchAll(/commandsUnder\('([^']+)'/g)].map(([, title]) => title!)
     )
     assert(titles.length > 15, `only ${titles.length} were found`)

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { commandsUnder } from '../../scripts/src/hosts/site.ts'
 import { until } from '../harness/fleet.ts'
 import { ContextFleet } from '../node/cli/context-fleet.ts'
 import { inProcess } from '../node/cli/in-process.ts'
+import { commandsUnder } from '../rigs/hosts/site.ts'
 import { blocksOf, readPage } from './pages.ts'
 
 const RELEASING = 'docs/tasks/releasing.md'

@@ -8,10 +8,10 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
-import type { Place } from '../../scripts/src/release-fixtures/programs.ts'
-import { unpackPackage, unpackStored } from '../../scripts/src/release-fixtures/stored-archive.ts'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { inProcess } from '../node/cli/in-process.ts'
+import type { Place } from '../rigs/release-fixtures/programs.ts'
+import { unpackPackage, unpackStored } from '../rigs/release-fixtures/stored-archive.ts'
 import { removeDirectory } from './removal.ts'
 
 const ROOT = join(import.meta.dirname, '../..')

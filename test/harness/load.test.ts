@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import type { Client } from '../../node/client.ts'
-import { attributeSet } from '../../scripts/src/chaos/upgrade-loop.ts'
-import { store } from '../../scripts/src/demo/clients.ts'
 import { Generator } from '../../src/prng.ts'
 import type { CallRequest } from '../../src/versions/author-api.ts'
+import { attributeSet } from '../rigs/chaos/upgrade-loop.ts'
+import { store } from '../rigs/demo/clients.ts'
 import { Ledger, Load } from './load.ts'
 
 const done = async () => true

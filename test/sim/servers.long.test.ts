@@ -1,8 +1,8 @@
 /** Random scenarios with servers, among them those in which a defect was once found, and the planted defects of servers. */
 import assert from 'node:assert/strict'
-import { coreMutants, findBySwarm } from '../../scripts/src/mutation/core.ts'
 import { run } from '../../sim/fleet/simulator.ts'
 import { drawServerScenario } from '../../sim/random/servers.ts'
+import { coreMutants, findBySwarm } from '../rigs/mutation/core.ts'
 
 describe('sim: clusters of servers, many seeds', function () {
   this.timeout(300_000)

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import { fleetOf, INJECTED_MS, quantile, timesUntilAll } from '../../scripts/src/validation/fleet.ts'
-import { mundingerTime } from '../../scripts/src/validation/law.ts'
 import type { Simulator } from '../../sim/fleet/simulator.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
+import { fleetOf, INJECTED_MS, quantile, timesUntilAll } from '../rigs/validation/fleet.ts'
+import { mundingerTime } from '../rigs/validation/law.ts'
 
 const PEERS = 8
 const PIECES = 64

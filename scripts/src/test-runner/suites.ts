@@ -35,7 +35,7 @@ const COMPUTING = [
   'test/node/platform/hosts/host-archive.long.test.ts',
   'test/scripts/package.long.test.ts',
   'test/scripts/package-file.long.test.ts',
-  'test/scripts/src/mutation/'
+  'test/rigs/mutation/'
 ]
 
 /**

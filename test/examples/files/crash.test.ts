@@ -3,10 +3,10 @@ import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { load } from '../../../scripts/src/mutation/verdict.ts'
 import { crashAnywhere, cutAnywhere } from '../../../src/spec/histories/histories.ts'
 import { type CheckSetup, callStep } from '../../../src/spec/histories/steps.ts'
 import { defineSpec, type Specification } from '../../../src/spec/model/specification.ts'
+import { load } from '../../rigs/mutation/verdict.ts'
 import { judgeEach, variantOf } from '../variant.ts'
 
 const PARTS = {

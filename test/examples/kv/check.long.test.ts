@@ -4,10 +4,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import spec from '../../../examples/kv/v2/spec.ts'
-import { load } from '../../../scripts/src/mutation/verdict.ts'
 import { check } from '../../../src/spec/check.ts'
 import { cutAnywhere, togetherAnywhere, upgradeAnywhere } from '../../../src/spec/histories/histories.ts'
 import { type CallStep, callStep, formatCall, type Rule } from '../../../src/spec/histories/steps.ts'
+import { load } from '../../rigs/mutation/verdict.ts'
 import { judgeEach, ROOT, variantOf } from '../variant.ts'
 
 const VERSIONS = { from: 1, to: 2 }

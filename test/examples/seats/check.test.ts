@@ -4,9 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import spec from '../../../examples/seats/v2/spec.ts'
-import { load } from '../../../scripts/src/mutation/verdict.ts'
 import { upgradeAnywhere } from '../../../src/spec/histories/histories.ts'
 import { callStep } from '../../../src/spec/histories/steps.ts'
+import { load } from '../../rigs/mutation/verdict.ts'
 import { judgeEach, ROOT, variantOf } from '../variant.ts'
 
 const VERSIONS = { from: 1, to: 2 }

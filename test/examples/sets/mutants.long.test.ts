@@ -1,14 +1,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import {
-  type ExampleMutant,
-  exampleMutants,
-  isMissed,
-  rowOf,
-  tryMutant
-} from '../../../scripts/src/mutation/examples.ts'
-import { EXTENTS } from '../../../scripts/src/mutation/verdict.ts'
+import { type ExampleMutant, exampleMutants, isMissed, rowOf, tryMutant } from '../../rigs/mutation/examples.ts'
+import { EXTENTS } from '../../rigs/mutation/verdict.ts'
 
 const page = readFileSync(join(import.meta.dirname, '../../fixtures/broken-examples.md'), 'utf8')
 

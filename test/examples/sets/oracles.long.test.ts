@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { families } from '../../../examples/sets/variants/index.ts'
-import { judgeDesign } from '../../../scripts/src/mutation/designs.ts'
+import { judgeDesign } from '../../rigs/mutation/designs.ts'
 
 /** The check must give the known verdict for each design of the worked examples. */
 describe('designs of the sets', function () {

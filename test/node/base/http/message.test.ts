@@ -14,10 +14,10 @@ import { forward, HttpTunnels, type Step } from '../../../../node/base/http/tunn
 import { HttpSimulation } from '../../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../../node/library/program/http-request.ts'
 import { type Gateway, openGateway } from '../../../../node/peer/gateway/gateway.ts'
-import { unpackPackage } from '../../../../scripts/src/release-fixtures/stored-archive.ts'
 import type { SimulationContext, Value } from '../../../../src/index.ts'
 import { freePort } from '../../../harness/daemons.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
+import { unpackPackage } from '../../../rigs/release-fixtures/stored-archive.ts'
 import { callingPeer } from '../../peer/gateway/calling-peer.ts'
 
 type Receive = (step: Step) => Promise<Value>

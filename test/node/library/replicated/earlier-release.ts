@@ -2,8 +2,8 @@
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { unpackPackage } from '../../../../scripts/src/release-fixtures/stored-archive.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
+import { unpackPackage } from '../../../rigs/release-fixtures/stored-archive.ts'
 import type { Code } from './world.ts'
 
 const RELEASE = resolve(import.meta.dirname, '../../../fixtures/releases/0.1.0-a584021c')

@@ -4,8 +4,8 @@ import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, realpathSync
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { piecesName } from '../../../../node/peer/bundles/worker-messages.ts'
-import { cannotRecord } from '../../../../scripts/src/power-loss/store.ts'
-import { recorder, stepsIn } from '../../../../scripts/src/power-loss/trace.ts'
+import { cannotRecord } from '../../../rigs/power-loss/store.ts'
+import { recorder, stepsIn } from '../../../rigs/power-loss/trace.ts'
 import { sample } from './sample.ts'
 
 describe('the system calls of the bundle store', () => {

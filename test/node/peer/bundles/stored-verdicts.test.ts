@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { openUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
-import { judgeStored, type Verdicts } from '../../../../scripts/src/release-fixtures/verdicts.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { checkSchedules } from '../../../../src/upgrade/schedule-checks.ts'
 import { FrozenRelease, releases, releasesSince } from '../../../harness/frozen-release.ts'
+import { judgeStored, type Verdicts } from '../../../rigs/release-fixtures/verdicts.ts'
 
 for (const name of releasesSince('0.6.0-5b01b704'))
   describe(`the upgrade files that release ${name} stored (SPEC J3, U4)${name === releases.at(-1) ? '' : ' @long'}`, function () {

@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 
-const SOURCES = join(import.meta.dirname, '../../../../scripts/src/bench/pause')
+const SOURCES = join(import.meta.dirname, '../../../rigs/bench/pause')
 const ENTRIES = 60_000
 const AT_ONCE = 4000
 const ROLLING = `import { defineUpgrade, immediately } from '${join(import.meta.dirname, '../../../../src/index.ts')}'

@@ -6,6 +6,8 @@ import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isPortTaken } from '../../../../node/base/os/listening-ports.ts'
+import { Daemons } from '../../../harness/daemons.ts'
+import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import {
   askDesk,
   commitDirectory,
@@ -13,10 +15,8 @@ import {
   deskEntry,
   startDeskHost,
   untilEdition
-} from '../../../../scripts/src/release-fixtures/desk.ts'
-import { type Place, until, upstart } from '../../../../scripts/src/release-fixtures/programs.ts'
-import { Daemons } from '../../../harness/daemons.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+} from '../../../rigs/release-fixtures/desk.ts'
+import { type Place, until, upstart } from '../../../rigs/release-fixtures/programs.ts'
 
 /** A copy of the stored fleet. */
 class StoredDesk {

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict'
 import { cpSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
-import { BAKERY_VERSIONS, Bakery, type BakeryHost } from '../../../../scripts/src/release-fixtures/bakery.ts'
 import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { BAKERY_VERSIONS, Bakery, type BakeryHost } from '../../../rigs/release-fixtures/bakery.ts'
 import { INSTALLATION } from '../../platform/rehearsal/postgres/live-server.ts'
 
 const { leftFault, passedSmoke, failedSmoke, migrated, lossy } = BAKERY_VERSIONS

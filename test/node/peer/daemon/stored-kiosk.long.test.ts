@@ -7,10 +7,10 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { Kiosk, type KioskHost } from '../../../../scripts/src/release-fixtures/kiosk.ts'
-import { UNSHARE } from '../../../../scripts/src/release-fixtures/unit.ts'
 import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
+import { Kiosk, type KioskHost } from '../../../rigs/release-fixtures/kiosk.ts'
+import { UNSHARE } from '../../../rigs/release-fixtures/unit.ts'
 
 const HALTED = 2
 const CURRENT = 5

@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { MARKET_VERSIONS, Market, type MarketHost } from '../../../../scripts/src/release-fixtures/market.ts'
 import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { MARKET_VERSIONS, Market, type MarketHost } from '../../../rigs/release-fixtures/market.ts'
 
 const { failedClass, proven, unproven, brokenRoute } = MARKET_VERSIONS
 

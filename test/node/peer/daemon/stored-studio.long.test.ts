@@ -7,14 +7,9 @@ import { createHash } from 'node:crypto'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readEntry } from '../../../../node/peer/bundles/upgrade-file.ts'
-import { until } from '../../../../scripts/src/release-fixtures/programs.ts'
-import {
-  listPictures,
-  STUDIO_VERSIONS,
-  Studio,
-  type StudioHost
-} from '../../../../scripts/src/release-fixtures/studio.ts'
 import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { until } from '../../../rigs/release-fixtures/programs.ts'
+import { listPictures, STUDIO_VERSIONS, Studio, type StudioHost } from '../../../rigs/release-fixtures/studio.ts'
 
 const FINISHED_RUN = 2
 const SHARING_RELEASE = 6

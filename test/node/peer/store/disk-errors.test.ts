@@ -4,7 +4,7 @@ import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:f
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { openStore } from '../../../../node/peer/store/store.ts'
-import { cannotRecord } from '../../../../scripts/src/power-loss/store.ts'
+import { cannotRecord } from '../../../rigs/power-loss/store.ts'
 
 const WORK = join(import.meta.dirname, '../../../fixtures/store-work.ts')
 /** The position of the first failing system call on the store's file. All later calls of that kind fail too. */

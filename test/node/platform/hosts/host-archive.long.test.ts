@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { sha256OfFile } from '../../../../node/base/files/file-contents.ts'
 import { buildHostArchive } from '../../../../node/platform/hosts/host-archive.ts'
-import { writePackageFile } from '../../../../scripts/src/release-fixtures/stored-archive.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
+import { writePackageFile } from '../../../rigs/release-fixtures/stored-archive.ts'
 import { lockOf, ROOT, UNREACHED } from '../../../scripts/package-sources.ts'
 
 describe('the archive for hosts', function () {

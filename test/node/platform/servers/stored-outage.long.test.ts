@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { busyFile, CLUSTER_MEMBERS, startCluster } from '../../../../scripts/src/release-fixtures/cluster.ts'
-import { askLedger } from '../../../../scripts/src/release-fixtures/ledger.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
 import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { busyFile, CLUSTER_MEMBERS, startCluster } from '../../../rigs/release-fixtures/cluster.ts'
+import { askLedger } from '../../../rigs/release-fixtures/ledger.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
 for (const name of releasesSince('0.4.0-538c682e'))

@@ -3,16 +3,11 @@ import assert from 'node:assert/strict'
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { FleetContext } from '../../../../node/cli/context/context-file.ts'
-import {
-  askLedger,
-  LEDGER_DATA,
-  LEDGER_ENTRIES,
-  ledgerDirectory
-} from '../../../../scripts/src/release-fixtures/ledger.ts'
-import { launchPeer, type Place } from '../../../../scripts/src/release-fixtures/programs.ts'
 import { Daemons } from '../../../harness/daemons.ts'
 import { until } from '../../../harness/fleet.ts'
 import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { askLedger, LEDGER_DATA, LEDGER_ENTRIES, ledgerDirectory } from '../../../rigs/release-fixtures/ledger.ts'
+import { launchPeer, type Place } from '../../../rigs/release-fixtures/programs.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
 for (const name of releasesSince('0.2.0-b996f7db'))

@@ -1,0 +1,13 @@
+import assert from 'node:assert/strict'
+import { chaos } from './chaos.ts'
+
+describe('scripts/chaos', () => {
+  it('peers reach each version with all their writes despite kills, suspensions, full disks and wrong clocks', async () => {
+    const said: string[] = []
+    const report = await chaos({ rounds: 12, versions: 3, seed: 7, peers: 3 }, (line) => said.push(line))
+    assert.deepEqual(report.lost, [], said.join('\n'))
+    const { faults, acknowledged, reads } = report
+    assert.ok(faults.length >= 12 && acknowledged > 100 && reads > 300, JSON.stringify(report))
+    assert.ok(new Set(faults.map(({ fault }) => fault)).size >= 3, said.join('\n'))
+  }).timeout(240_000)
+})
