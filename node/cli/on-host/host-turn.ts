@@ -20,7 +20,7 @@ import {
   removeRequest,
   tryTurnLock,
   writeRequest
-} from '../../platform/hosts/daemon/turn-files.ts'
+} from '../../platform/hosts/turn-files.ts'
 import { describeActiveUnit } from '../../platform/servers/units/active-units.ts'
 import { describeSurvivor, isStoreLocked } from './peer-presence.ts'
 

@@ -24,7 +24,7 @@ const SOURCES = isBuilt ? 'dist/node/' : 'node/'
  */
 const ENTRIES = [
   'node/bin/hosted.js',
-  `${SOURCES}peer/runtime/hosted-main${EXTENSION}`,
+  `${SOURCES}peer/runtime/daemon-requests${EXTENSION}`,
   `${SOURCES}base/startup/bundled-dependencies${EXTENSION}`,
   isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
 ]

@@ -11,9 +11,9 @@ import { makeDirectories, moveDirectory } from '../../../base/files/directories.
 import { removeGradually } from '../../../base/files/gradual-removal.ts'
 import { INPUT } from '../../../base/files/state-files.ts'
 import { filesOf, STATE_FILE } from '../../../base/sqlite/object-state.ts'
+import { parkIn, type SpareCode } from '../../../platform/applications/daemon/spare-code.ts'
 import { LENT_CODE } from '../../process-protocol/code-seals.ts'
 import type { Host, Outward } from '../../process-protocol/host.ts'
-import { parkIn, type SpareCode } from '../../processes/spare-code.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
 

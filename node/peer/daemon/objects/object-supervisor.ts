@@ -20,7 +20,7 @@ import { makeDirectories } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
 import type { StateGuard } from '../../../platform/rescue/state-guard.ts'
 import type { HeldPortsInit } from '../../../platform/servers/daemon/held-ports.ts'
-import type { HostedServer } from '../../../platform/servers/hosted-server.ts'
+import type { HostedServer } from '../../../platform/servers/daemon/hosted-server.ts'
 import { removedError, takenOffError } from '../../calls/router.ts'
 import {
   type CallerSidePlan,
@@ -165,7 +165,7 @@ export class ObjectSupervisor {
   }
 
   async #loadServer(hosted: Hosted): Promise<HostedServer> {
-    const { HostedServer } = await import('../../../platform/servers/hosted-server.ts')
+    const { HostedServer } = await import('../../../platform/servers/daemon/hosted-server.ts')
     const { name: object } = hosted
     const { host, peer, group, schema, bundlePath, outward, ports, isRollingOut, post } = this.#init
     hosted.server ??= new HostedServer({

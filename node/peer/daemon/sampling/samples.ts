@@ -1,7 +1,7 @@
 /** The requests and calls that a rehearsal replays. Both kinds are plain data, so they can be passed to another process. */
 import { withoutId } from '../../../../src/overlay/protocol/route-window.ts'
 import type { RecordedRequest } from '../../../base/http/recorded-request.ts'
-import { operationOf } from '../../../platform/rehearsal/replay/operations.ts'
+import { operationOf } from './operations.ts'
 
 export interface SampledCall {
   class: string

@@ -9,7 +9,7 @@ import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import { ReportFile } from '../../../peer/status/report-files/report-file.ts'
 import { TURN_FILES } from '../../../peer/store/data-directory.ts'
 import { GRANTS_FILE } from '../../servers/root-agent/grants.ts'
-import { readRequest, removeRequest, type TurnReport, tryTurnLock } from './turn-files.ts'
+import { readRequest, removeRequest, type TurnReport, tryTurnLock } from '../turn-files.ts'
 
 export type LocalTurnsInit = Pick<RunningCore, 'core' | 'post'> & {
   options: Pick<Resources['options'], 'data' | 'log'>

@@ -3,7 +3,7 @@ import { tryParseJson } from '../../../../src/text-decoding.ts'
 import type { Headers } from '../../../base/http/message.ts'
 import type { RecordedRequest } from '../../../base/http/recorded-request.ts'
 import { isRedirectLoop } from '../../../base/http/redirect-loop.ts'
-import { isGraphql } from './operations.ts'
+import { isGraphql } from '../../../peer/daemon/sampling/operations.ts'
 
 /** A resolver that throws leaves null in its field, or in the place of all data. */
 function hasOnlyErrors(result: unknown): boolean {

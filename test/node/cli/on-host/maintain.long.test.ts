@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { isEnding } from '../../../../node/base/os/processes.ts'
 import { maintain as runMaintain } from '../../../../node/cli/on-host/maintain.ts'
 import { createDatabase, TURN_FILES } from '../../../../node/peer/store/data-directory.ts'
-import { readRequest } from '../../../../node/platform/hosts/daemon/turn-files.ts'
+import { readRequest } from '../../../../node/platform/hosts/turn-files.ts'
 import { quoteWords } from '../../../../src/shell-words.ts'
 import { until } from '../../../harness/fleet.ts'
 

@@ -36,7 +36,7 @@ describe('a peer whose program is replaced (real peer)', function () {
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))
     await serves(1)
 
-    const file = join(installed, 'node/peer/runtime/hosted-main.ts')
+    const file = join(installed, 'node/peer/runtime/daemon-requests.ts')
     const text = readFileSync(file)
     writeFileSync(file, "throw new Error('another release')")
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v2', 'v2', [])))

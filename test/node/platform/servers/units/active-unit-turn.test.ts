@@ -9,7 +9,7 @@ import { LOCAL_SYSTEM, type QueriedSystem } from '../../../../../node/base/os/sy
 import { type TurnWish, takeHostTurn } from '../../../../../node/cli/on-host/host-turn.ts'
 import { ProcessRecords } from '../../../../../node/peer/processes/orphans.ts'
 import { createDatabase, storeFile, TURN_FILES } from '../../../../../node/peer/store/data-directory.ts'
-import { readRequest } from '../../../../../node/platform/hosts/daemon/turn-files.ts'
+import { readRequest } from '../../../../../node/platform/hosts/turn-files.ts'
 import { GRANTS_FILE } from '../../../../../node/platform/servers/root-agent/grants.ts'
 import { describeActiveUnit } from '../../../../../node/platform/servers/units/active-units.ts'
 

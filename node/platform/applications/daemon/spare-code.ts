@@ -7,21 +7,18 @@
 import { existsSync, lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
 import { z } from 'zod'
-import { unlessCode } from '../../../src/error-codes.ts'
-import { hashSchema } from '../../../src/names.ts'
-import { makeDirectories, move } from '../../base/files/directories.ts'
-import { removeTree } from '../../base/files/removed-trees.ts'
-import { RECORD } from '../../library/program/installation-record.ts'
-import { MIGRATION_RECORD } from '../../platform/applications/sandbox/application-record.ts'
-import { LENT_CODE, PARKING, readSeal, type Seal, sealFileOf } from '../process-protocol/code-seals.ts'
-import { within } from '../process-protocol/deadlines.ts'
-import type { Host } from '../process-protocol/host.ts'
-import type { Handlers } from '../process-protocol/ipc.ts'
+import { unlessCode } from '../../../../src/error-codes.ts'
+import { hashSchema } from '../../../../src/names.ts'
+import { makeDirectories, move } from '../../../base/files/directories.ts'
+import { removeTree } from '../../../base/files/removed-trees.ts'
+import { RECORD } from '../../../library/program/installation-record.ts'
+import { LENT_CODE, PARKING, readSeal, type Seal, sealFileOf } from '../../../peer/process-protocol/code-seals.ts'
+import { within } from '../../../peer/process-protocol/deadlines.ts'
+import type { Host } from '../../../peer/process-protocol/host.ts'
+import type { Handlers } from '../../../peer/process-protocol/ipc.ts'
+import { MIGRATION_RECORD } from '../sandbox/application-record.ts'
 
-const PARKING_MODULE = join(
-  import.meta.dirname,
-  `../../platform/applications/sandbox/parked-state${extname(import.meta.filename)}`
-)
+const PARKING_MODULE = join(import.meta.dirname, `../sandbox/parked-state${extname(import.meta.filename)}`)
 const PARKING_MS = 600_000
 /** The record of about 500 files has this size. */
 const LARGE_RECORD_BYTES = 48 * 1024

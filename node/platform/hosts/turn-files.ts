@@ -8,11 +8,11 @@
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { type LocalRequest, type LocalTurnState, MAX_TURN_TEXT } from '../../../../src/overlay/protocol/turn.ts'
-import { removeFile } from '../../../base/files/removed-trees.ts'
-import { bootId } from '../../../base/os/processes.ts'
-import { asPeer, readJson, writeJson } from '../../../peer/store/adoption-directory.ts'
-import { TURN_FILES, tryLock } from '../../../peer/store/data-directory.ts'
+import { type LocalRequest, type LocalTurnState, MAX_TURN_TEXT } from '../../../src/overlay/protocol/turn.ts'
+import { removeFile } from '../../base/files/removed-trees.ts'
+import { bootId } from '../../base/os/processes.ts'
+import { asPeer, readJson, writeJson } from '../../peer/store/adoption-directory.ts'
+import { TURN_FILES, tryLock } from '../../peer/store/data-directory.ts'
 
 export interface RequestFile extends LocalRequest {
   /** The `readBootIdentity` of the boot in which the request was made. */
