@@ -32,37 +32,42 @@ const LAYERS = {
     'node/base/encoding',
     'node/base/sqlite',
     'node/base/http',
-    'node/peer/process-protocol',
     'node/library/conversions',
     'node/library/program',
-    'node/platform/applications/sandbox',
     'node/library/replicated',
     'node/library/forms',
+    'node/peer/process-protocol',
     'node/peer/runtime',
-    'node/platform/servers/sandbox',
     'node/peer/store',
     'node/peer/keys',
     'node/peer/network',
     'node/peer/bundles',
-    'node/platform/applications/assets',
     'node/peer/calls',
-    'node/peer/processes/volumes',
     'node/peer/processes',
-    'node/platform/servers/daemon',
-    'node/platform/servers/root-agent',
-    'node/platform/servers/units',
-    'node/platform/hosts/patching',
     'node/peer/attempts',
-    'node/platform/rehearsal',
     'node/peer/config',
-    'node/platform/adoption',
-    'node/platform/backups',
-    'node/platform/export',
     'node/peer/status',
-    'node/cli/doctor',
     'node/peer/dashboard',
     'node/peer/gateway',
     'node/peer/daemon',
+    'node/platform/applications/sandbox',
+    'node/platform/applications/assets',
+    'node/platform/applications',
+    'node/platform/servers/sandbox',
+    'node/platform/servers/root-agent',
+    'node/platform/servers',
+    'node/platform/hosts/patching',
+    'node/platform/hosts',
+    'node/platform/hosts/daemon',
+    'node/platform/adoption',
+    'node/platform/adoption/daemon',
+    'node/platform/backups',
+    'node/platform/export',
+    'node/platform/rescue',
+    'node/platform/rehearsal',
+    'node/platform/applications/daemon',
+    'node/platform/rehearsal/daemon',
+    'node/platform',
     'node',
     'node/authoring/types',
     'node/authoring/pack',
@@ -73,7 +78,6 @@ const LAYERS = {
     'node/authoring/rehearse',
     'node/authoring/dev',
     'node/authoring/testing',
-    'node/platform/hosts',
     'node/cli'
   ],
   sim: [
@@ -92,10 +96,17 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
-/** The subfolders of these folders count as one layer in `LAYERS`. Only `operator/doctor` is a layer of its own. */
-const GROUPED =
-  /^(src\/(?:spec|upgrade|overlay\/rollout)|node\/(?:daemon|cli|rehearsal|authoring\/pack|operator(?!\/doctor)))\/.*/
-const layerOf = (file: string) => dirname(file).replace(GROUPED, '$1')
+/** The subfolders of these folders count as one layer in `LAYERS`, unless they are listed there. */
+const GROUPED = [
+  ...['src/spec', 'src/upgrade', 'src/overlay/rollout'],
+  ...['node/peer/processes', 'node/peer/status', 'node/peer/daemon', 'node/authoring/pack', 'node/cli'],
+  ...['node/platform/applications/sandbox', 'node/platform/applications/daemon'],
+  ...['node/platform/servers', 'node/platform/rehearsal']
+]
+function layerOf(file: string): string {
+  if (Object.values(LAYERS).flat().includes(dirname(file))) return dirname(file)
+  return GROUPED.find((folder) => file.startsWith(`${folder}/`)) ?? dirname(file)
+}
 const ROLLOUT = 'src/overlay/rollout'
 /** The subfolders of `rollout`, lowest first. The files directly in it, which construct the rest, are called `top`. */
 const ROLLOUT_LAYERS = [
@@ -134,7 +145,9 @@ const ROLLOUT_CYCLES: Record<string, string> = {
   'objects → top': 'An object reaches the rest of the peer through ObjectHost.'
 }
 /** The folders of `node` that contain no daemon code, so that code in any place may use them. */
-const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library|application)\//
+const SHARED = /^node\/(base|library)\//
+/** The code that runs in a hosted process, next to the user's code. */
+const SANDBOXED = /^node\/(peer\/(runtime|process-protocol)\/|platform\/(\w+\/sandbox\/|hosted-process\.ts))/
 /** The entry point of a tree may import from all of its layers. */
 const ENTRY_POINTS = ['src/index.ts']
 
@@ -185,42 +198,46 @@ describe('layers', () => {
     assert.deepEqual([...new Set(upward)].sort(), Object.keys(ROLLOUT_CYCLES).sort())
   })
 
-  for (const [place, folder] of [
-    ['inside the sandbox', 'node/peer/runtime'],
-    ['inside bundles', 'node/library']
+  for (const [place, own] of [
+    ['inside the sandbox', SANDBOXED],
+    ['inside bundles', /^node\/library\//]
   ] as const)
     it(`code ${place} imports nothing from the daemon's side`, () => {
-      const loaded = withImported(globSync(`${folder}/**/*.ts`, { cwd: ROOT }))
+      const loaded = withImported(globSync('node/**/*.ts', { cwd: ROOT }).filter((file) => own.test(file)))
       assert.ok(loaded.includes('src/errors.ts'))
       const isAllowed = (file: string) =>
-        file.startsWith(`${folder}/`) || SHARED.test(file) || /^src\/(?!overlay\/(?!protocol\/))/.test(file)
+        own.test(file) || SHARED.test(file) || /^src\/(?!overlay\/(?!protocol\/))/.test(file)
       assert.deepEqual(
         loaded.filter((file) => !isAllowed(file)),
         []
       )
     })
 
+  it('the peer names no file of the platform, not even as the path of a process', () => {
+    const files = globSync('node/{base,library,peer}/**/*.{ts,tsx}', { cwd: ROOT })
+    const found = files.filter((file) => /\.\.\/platform\//.test(readFileSync(join(ROOT, file), 'utf8')))
+    assert.deepEqual(found, [])
+  })
+
+  it('one file attaches the platform to each kind of process', () => {
+    assert.deepEqual(globSync('*.ts', { cwd: join(ROOT, 'node/platform') }).sort(), ['daemon.ts', 'hosted-process.ts'])
+  })
+
   it('the supervisor imports nothing about applications', () => {
     const found = globSync('node/peer/daemon/objects/**/*.ts', { cwd: ROOT }).flatMap((file) =>
       imports(file)
-        .filter((target) => /^(node\/daemon\/applications|node\/application|src\/upgrade\/application)\//.test(target))
+        .filter((target) => target.startsWith('src/upgrade/application/'))
         .map((target) => `${file} → ${target}`)
     )
     assert.deepEqual(found, [])
   })
 
-  it('the daemon constructs its part for applications in one place', () => {
-    const isInside = (file: string): boolean => file.startsWith('node/platform/applications/daemon/')
-    const found = globSync('node/peer/daemon/**/*.ts', { cwd: ROOT })
-      .filter((file) => !isInside(file))
-      .flatMap((file) =>
-        imports(file)
-          .filter(isInside)
-          .map((target) => `${file} → ${target}`)
-      )
-    assert.deepEqual(found, [
-      'node/peer/daemon/objects-and-calls.ts → node/platform/applications/daemon/applications.ts'
-    ])
+  it('the tools in scripts import no test', () => {
+    const loaded = withImported(globSync('scripts/**/*.ts', { cwd: ROOT }))
+    assert.deepEqual(
+      loaded.filter((file) => file.startsWith('test/')),
+      []
+    )
   })
 
   it('the tests of the core do not load the simulator', () => {

@@ -9,5 +9,5 @@ import { start } from './start.js'
 enableCompileCache(process.argv[4])
 start(
   'a hosted process',
-  process.argv[6] === 'server' ? 'platform/servers/sandbox/server-main' : 'peer/runtime/daemon-requests'
+  process.argv[6] === 'server' ? 'platform/servers/sandbox/server-main' : 'platform/hosted-process'
 )

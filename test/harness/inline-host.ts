@@ -37,6 +37,7 @@ import {
   runSchedule
 } from '../../node/peer/runtime/object-runtime.ts'
 import { Transform } from '../../node/peer/runtime/transform.ts'
+import { APPLICATION_STEPS } from '../../node/platform/applications/sandbox/application-steps.ts'
 import { CallError } from '../../src/errors.ts'
 import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -66,7 +67,11 @@ export class InlineHost implements Host {
     const killed = Promise.withResolvers<never>()
     // `run` reports the rejection if it is under way.
     killed.promise.catch(() => undefined)
-    const transform = await Transform.warm(plan, { log, progress: (fraction) => report(fraction) })
+    const transform = await Transform.warm(plan, {
+      log,
+      applications: APPLICATION_STEPS,
+      progress: (fraction) => report(fraction)
+    })
     return {
       get outcome() {
         return transform.outcome
@@ -150,6 +155,7 @@ class InlineObject implements ObjectProcess {
     let fatal: (error: Error) => void = () => undefined
     const gone = new AbortController()
     const runtime = await ObjectRuntime.warm(plan, {
+      applications: APPLICATION_STEPS,
       call: async (call) => {
         const args = passed(call.args, settings.maxFrameBytes)
         return (await outward.call({ ...call, args, signal: gone.signal })).value

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
 import { readConfiguration } from '../../node/peer/config/configuration-loader.ts'
 import type { Configuration } from '../../node/peer/config/settings.ts'
+import { RELEASED_PATHS } from '../../scripts/released-paths.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { serverProgramSchema } from '../../src/upgrade/server-recipe.ts'
 import { removeDirectory } from '../harness/removal.ts'
@@ -91,7 +92,7 @@ describe('the deployment files', () => {
 
     it('holds the listeners, and binds privileged ports with a program that the package has', () => {
       assert.equal(only('Environment'), `FDSTORE=${only('FileDescriptorStoreMax')}`)
-      assert.ok(existsSync(join(DEPLOY, '../..', `${/ \S+\/dist\/(\S+)\.js /.exec(only('ExecStartPre'))![1]}.ts`)))
+      assert.ok(/\/dist\/node\/(\S+)\.js /.exec(only('ExecStartPre'))![1]! in RELEASED_PATHS)
     })
 
     it("the program that runs as root loads no package from the peer's home directory", () => {

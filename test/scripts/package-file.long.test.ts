@@ -79,6 +79,22 @@ describe('the package, installed as a file', function () {
     assert.equal(JSON.parse(upstart('sim', '--peers', '2', '--json')).inputs.release, version)
   })
 
+  it('the paths that installed units and remote scripts name still run their programs', () => {
+    const pathOf = (module: string) => join(project, 'node_modules/upstart-peer/dist/node', `${module}.js`)
+    const start = (module: string, args: string[] = [], input = '') =>
+      spawnSync(process.execPath, [pathOf(module), ...args], { encoding: 'utf8', input })
+    assert.match(start('patching/main', ['unknown']).stderr, /does not know the step unknown/)
+    assert.match(start('daemon/privileged-ports', [project]).stderr, /a port below 1024 could not be bound/)
+    assert.deepEqual([start('agent/main').status, start('agent/main').stderr], [0, ''])
+    const listed = `console.log(Object.keys(await import('${pathOf('library/program/host-variables')}')))`
+    assert.match(run(process.execPath, ['--input-type=module', '--eval', listed]), /hostVariables/)
+    // The timer would patch this machine, so its path is only resolved.
+    const timer = pathOf('cli/local/patch-timer-main')
+    const [, target] = /'(.+)'/.exec(readFileSync(timer, 'utf8'))!
+    assert.equal(join(timer, '..', target!), pathOf('cli/on-host/patch-timer-main'))
+    assert.ok(existsSync(pathOf('cli/on-host/patch-timer-main')))
+  })
+
   it('every entry point has types and code', () => {
     const names = Object.keys(manifestOf(ROOT).exports).map((path) => path.replace('.', 'upstart-peer'))
     const lines = names.map((name, at) => `import * as entry${at} from '${name}'`)

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { Refusal } from '../../../src/errors.ts'
 import { withProcesses } from '../../base/files/temporary-directories.ts'
+import { eachLine } from '../../base/os/lines.ts'
 import { killGroup } from '../../base/os/processes.ts'
-import { eachLine } from '../../peer/process-protocol/log-throttle.ts'
 
 /** The exit code with which a shell reports that it has not found a program. */
 const NOT_FOUND = 127

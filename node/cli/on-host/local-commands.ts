@@ -135,7 +135,7 @@ async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnO
     if (discardChanges === true)
       notes.push(...(await (await import('../../platform/export/returned-state.ts')).abandonExport(data)))
   }
-  const { returnPeer } = await import('../../peer/daemon/joining/return-request.ts')
+  const { returnPeer } = await import('../../platform/export/return-peer.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
   const { readStoredPeer } = await import('../../peer/store/stored-peer.ts')
   // The peer has returned, so a store that is too busy to be copied must not fail the command.

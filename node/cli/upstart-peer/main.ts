@@ -113,7 +113,7 @@ async function run(
   // The sandbox is tried in another process while the rest is loaded. `openResources` awaits the same trial and reports a failure.
   const { resolveSandbox } = await import('../../peer/processes/sandbox.ts')
   void Promise.allSettled([resolveSandbox(configuration.sandbox)])
-  const [{ pino }, { startConfigured }] = await Promise.all([import('pino'), import('../../peer/daemon/daemon.ts')])
+  const [{ pino }, { startConfigured }] = await Promise.all([import('pino'), import('../../platform/daemon.ts')])
   const { rest: level } = levelsOf(configuration.logLevel)!
   const log = pino({ level, base: undefined }, output)
   tolerateStreamRejections(process, (event) => log.warn({ event }, 'a stream ended while it was being closed'))

@@ -9,7 +9,7 @@ import { basename, join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { isManagedSecrets } from '../../../src/upgrade/managed-secrets.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
-import { NotStarted } from '../../peer/process-protocol/host.ts'
+import { NotStarted } from '../../base/os/not-started.ts'
 
 /**
  * Matches a comment or an assignment. A value consists of quoted parts, which may span several lines, followed by the rest of

@@ -14,7 +14,7 @@ import { type ObjectProgram, objectProgramSchema } from '../../../src/upgrade/pr
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
-import type { PackedServer } from '../../platform/servers/sandbox/server-runtime.ts'
+import type { PackedServer } from '../process-protocol/packed-server.ts'
 import { readDescription } from './description-file.ts'
 import { sourceParts } from './source-parts.ts'
 

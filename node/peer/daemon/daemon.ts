@@ -1,6 +1,6 @@
 /**
- * Assembles, starts and stops one peer (SPEC D). Both `upstart-peer` and programs that embed a peer (`createPeer` in
- * `node/index.ts`) use this module.
+ * Assembles, starts and stops one peer (SPEC D). Both `upstart-peer` and programs that embed a peer use this module, through
+ * `node/platform/daemon.ts`.
  *
  * The layers are listed from the bottom up. Each layer is built on the layers below it, and reaches higher layers only through
  * `Upcalls`.
@@ -8,9 +8,8 @@
  *     resources.ts             store, key, bundles, host, network
  *     running-core.ts          the core and its event loop
  *     monitors.ts              dials, joining, settings, identity, health
- *     objects-and-calls.ts     object processes, applications, incoming calls, the router
+ *     objects-and-calls.ts     object processes, the platform, incoming calls, the router
  *     local-listeners.ts       --gateway and --proxy
- *     adoptions.ts             requests from `upstart adopt`
  *     operator-endpoints.ts    status, control protocol, dashboard
  *
  * A restart is downtime for the peer's objects. A peer that has objects therefore starts them first, and only then loads its
@@ -18,21 +17,14 @@
  */
 
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
-import { openTrust } from '../../../src/trust/trust.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
-import { ofFile, unreadable } from '../../base/os/system-errors.ts'
-import { AdoptionRequests } from '../../platform/adoption/daemon/adoptions.ts'
-import type { ReturningService } from '../../platform/adoption/daemon/returning-service.ts'
-import { watchTurns } from '../../platform/hosts/daemon/turn-watch.ts'
 import type { PendingSubmissions } from '../bundles/pending-submissions.ts'
 import { CALL_PROTOCOLS } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
-import type { Configuration } from '../config/settings.ts'
 import { applyTestSpeed, SPEED_VARIABLE } from '../config/test-speed.ts'
 import type { Status } from '../status/report/status.ts'
 import { describeRestore, returnRequestFile } from '../store/data-directory.ts'
@@ -43,6 +35,7 @@ import { createMonitors, type Monitors } from './monitors.ts'
 import { createObjectsAndCalls, type ObjectsAndCalls, STOP_MS } from './objects-and-calls.ts'
 import { startsObjectsFirst, untilLoading, untilServing } from './objects-first.ts'
 import type { OperatorEndpoints } from './operator-endpoints.ts'
+import type { AttachPlatform } from './platform.ts'
 import { keepConcernsFile } from './reports/concerns-file.ts'
 import type { LostPeers } from './reports/lost-peers.ts'
 import { connectReports } from './reports/own-reports.ts'
@@ -72,24 +65,8 @@ export interface StartedPeer extends RunningPeer {
   readonly rescueMs: number
 }
 
-/** Starts a peer from a configuration that refers to the trust root by file name. @throws Refusal */
-export async function startConfigured(
-  configuration: Configuration,
-  options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks' | 'booting'>
-): Promise<StartedPeer> {
-  const name = `--root ${configuration.root}`
-  const rootBytes = await readFile(configuration.root).catch(
-    unreadable(name, [
-      option('repair', null, step('specify the root.json of the fleet')),
-      option('repair', 'for a new fleet', step('create a root file', upstart`root new --root PUBLICKEY --sign KEYFILE`))
-    ])
-  )
-  ofFile(name, () => openTrust(rootBytes))
-  return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
-}
-
 /** @throws Refusal */
-export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
+export async function startDaemon(options: PeerOptions, attach: AttachPlatform): Promise<StartedPeer> {
   const speed = applyTestSpeed()
   if (speed > 1)
     options.log.warn({ speed }, `${SPEED_VARIABLE} shortens the waiting times, which is safe only in tests`)
@@ -103,7 +80,7 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
       resources.release.snapshot()
       await resources.network.open()
     }
-    daemon = new Daemon(compose(resources), opened)
+    daemon = new Daemon(compose(resources, attach), opened)
     await daemon.start()
     return daemon
   } catch (error) {
@@ -117,28 +94,24 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
 
 interface Parts extends Resources, RunningCore, Monitors, ObjectsAndCalls {
   readonly listeners: LocalListeners
-  readonly adoptions: AdoptionRequests
   readonly lostPeers: LostPeers
 }
 
 /** Wires up the layers without listening or dialling. It is synchronous, so every upcall has its subscribers before the loop runs. */
-function compose(resources: Resources): Parts {
+function compose(resources: Resources, attach: AttachPlatform): Parts {
   const running = { ...resources, ...createRunningCore(resources) }
   const monitored = { ...running, ...createMonitors(running) }
-  const serving = { ...monitored, ...createObjectsAndCalls(monitored) }
-  const { options, upcalls, settings } = serving
+  const serving = { ...monitored, ...createObjectsAndCalls(monitored, attach) }
+  const { upcalls, settings, platform } = serving
 
-  const returning = new Map<string, ReturningService>()
-  const listeners = new LocalListeners({ ...serving, returning })
+  const { applications, returning } = platform
+  const listeners = new LocalListeners({ ...serving, applications, returning })
   upcalls.on('settled', () => listeners.reconcile())
-
-  const adoptions = new AdoptionRequests({ ...serving, listeners, returning, data: options.data, log: options.log })
-  upcalls.on('settled', () => adoptions.onSettled())
-  settings.add(() => adoptions.problems())
   settings.watchPorts(() => listeners.waiting())
 
   const lostPeers = connectReports({ ...serving, listeners })
-  return { ...serving, listeners, adoptions, lostPeers }
+  platform.onComposed(listeners)
+  return { ...serving, listeners, lostPeers }
 }
 
 /** Controls the lifecycle of a peer: the order in which its parts start and stop. Closing is idempotent. */
@@ -181,7 +154,7 @@ class Daemon implements StartedPeer {
   }
 
   get rescueMs(): number {
-    return this.#parts.stateGuard.stopMs
+    return this.#parts.platform.rescueMs
   }
 
   addresses(): string[] {
@@ -216,7 +189,8 @@ class Daemon implements StartedPeer {
     await this.#endpoints.start()
     // A peer that has left opens no listeners, because a service that has taken over its data may be using the same ports.
     if (!this.#isBooted) await (core.isAway ? listeners.closeInherited() : listeners.start())
-    this.#stopTasks.push(keepPeerHints(this.#parts), watchTurns(this.#parts), this.#parts.stateGuard.start())
+    this.#stopTasks.push(keepPeerHints(this.#parts))
+    this.#parts.platform.onStarted()
     // `host set` waits until the peer reports its new listeners.
     if (source !== undefined)
       await settings.watchFile(source, (changed) => listeners.configure(changed).then(() => annex.publishChanges()))
@@ -255,12 +229,12 @@ class Daemon implements StartedPeer {
 
   /** Starts participating in the fleet. */
   #join(): void {
-    const { options, network, core, joining, conflict, annex, adoptions } = this.#parts
+    const { options, network, core, joining, conflict, annex, platform } = this.#parts
     if (!this.#isBooted) this.#boot()
     const relaysForAll = options.relay === true || core.roots.trust.isPrivate
     network.start(conflict.observe(networkHandlers(this.#parts, relaysForAll)))
     joining.start(options.joinTimeoutMs)
-    adoptions.start()
+    platform.onJoined()
     annex.start(options.reportIntervalMs)
     this.#stopTasks.push(
       keepConcernsFile(options.data, options.log, options.reportIntervalMs, () => this.#endpoints!.pollStatus())
@@ -350,14 +324,14 @@ class Daemon implements StartedPeer {
   /** Stops the timers first, and then closes the layers from the top down. */
   async #close(): Promise<void> {
     const { loop, changes, joining, settings, conflict, annex } = this.#parts
-    const { metrics, calls, stopObjects, listeners, adoptions } = this.#parts
+    const { metrics, calls, stopObjects, listeners, platform } = this.#parts
     // The caller of `start` reports its failure.
     await Promise.allSettled([this.#starting])
     if (this.#isBooted) loop.post({ type: 'stopping' })
     settings.close()
     joining.close()
     annex.close()
-    adoptions.close()
+    platform.onClosing()
     for (const stop of this.#stopTasks) stop()
     // Clients are served while background processes finish their jobs.
     await this.#parts.objects.prepareShutdown()

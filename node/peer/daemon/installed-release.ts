@@ -7,8 +7,9 @@
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { NotStarted } from '../../base/os/not-started.ts'
 import type { Problem } from '../config/setting-problems.ts'
-import { type Host, NotStarted } from '../process-protocol/host.ts'
+import type { Host } from '../process-protocol/host.ts'
 
 /** Matches relative imports, both static and dynamic. Type imports are skipped, because they load nothing. */
 const IMPORTS = /^import type .*|\b(?:from|import)\s*\(?\s*['"](\.{1,2}\/[^'"\n]+)['"]/gm
@@ -24,7 +25,7 @@ const SOURCES = isBuilt ? 'dist/node/' : 'node/'
  */
 const ENTRIES = [
   'node/bin/hosted.js',
-  `${SOURCES}peer/runtime/daemon-requests${EXTENSION}`,
+  `${SOURCES}platform/hosted-process${EXTENSION}`,
   `${SOURCES}base/startup/bundled-dependencies${EXTENSION}`,
   isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
 ]

@@ -7,19 +7,12 @@ import { shortPeer } from '../../../src/format.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
-import { isPlacedElsewhere } from '../../../src/wait-kinds.ts'
-import { Applications } from '../../platform/applications/daemon/applications.ts'
-import { SpareCode } from '../../platform/applications/daemon/spare-code.ts'
-import { RehearsalService } from '../../platform/rehearsal/daemon/rehearsal-service.ts'
-import { StateGuard } from '../../platform/rescue/state-guard.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
 import type { ClassCounters } from '../dashboard/class-counters.ts'
 import type { ObjectProcess, Outward } from '../process-protocol/host.ts'
-import { throttled } from '../process-protocol/log-throttle.ts'
 import { AttributedCalls } from './calls/attributed-calls.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
@@ -47,6 +40,7 @@ import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
 import { PreviousStates } from './objects/previous-states.ts'
 import type { ObjectSite } from './objects/process-plans.ts'
+import type { AttachPlatform, Platform } from './platform.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
 import type { Resources } from './resources.ts'
@@ -56,12 +50,11 @@ import type { RunningCore } from './running-core.ts'
 export const STOP_MS = 2_500
 
 type Below = Resources & RunningCore & Monitors
-type Restores = Pick<Applications, 'isOrdered' | 'listRestorable'>
+type Restores = Pick<Platform['applications'], 'isOrdered' | 'listRestorable'>
 
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
-  readonly stateGuard: StateGuard
-  readonly applications: Applications
+  readonly platform: Platform
   /** For each object, the fraction of its state that has been migrated. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
@@ -73,18 +66,17 @@ export interface ObjectsAndCalls {
   readonly callerSideCalls: CallerSideCalls
   readonly router: Router
   readonly locality: Locality
-  readonly rehearsals: Pick<RehearsalService, 'details'>
   /** Starts accepting calls from other peers and from clients. */
   serveCalls(): Promise<void>
   /** Stops the processes of objects and of caller-side simulation objects. Calling it again returns the same promise. */
   stopObjects(): Promise<unknown>
 }
 
-export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
+export function createObjectsAndCalls(below: Below, attach: AttachPlatform): ObjectsAndCalls {
   const { core, upcalls, changes, logs, post, conflict, annex } = below
   const { metrics, served, isFailure } = createCounting(below, {
     serving: (object) => objects.serving(object),
-    onFrontPage: (...response) => applications.frontPages.onServed(...response)
+    onFrontPage: (...response) => platform.applications.onFrontPage(...response)
   })
 
   const attributed = new AttributedCalls({ post, isObject: (name) => core.log.schema.lineages.has(name) })
@@ -93,7 +85,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
   const site = createSite(below, {
-    restores: () => applications,
+    restores: () => platform.applications,
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf }),
@@ -108,12 +100,9 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       counted: (...counted) => counters.add(object, ...counted)
     })
   })
-  const applications: Applications = new Applications(below, site, (object) => objects.serving(object))
-  const writersOf = (object: string) => applications.writersOf(object)
-  const stateGuard = new StateGuard({ ...below, objects: () => objects, writersOf })
+  const platform: Platform = attach(below, site, () => objects)
   const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
-    extension: applications.extension,
-    stateGuard,
+    ...platform.supervision,
     post: (event) => {
       post(event)
       if (event.type === 'died') annex.onDied(event)
@@ -123,13 +112,6 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     stops: (object, attempt) => metrics.onStopped(object, attempt)
   })
   upcalls.on('run', (command) => objects.run(command))
-  const rehearsals = new RehearsalService({ ...below, objects, writersOf, previous: site.previous }, () =>
-    annex.publishChanges()
-  )
-  upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
-  annex.addFields(() => rehearsals.space.poll())
-  annex.addFields(() => rehearsals.poll())
-  annex.addFields(() => rehearsals.pollPrograms())
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)
@@ -146,22 +128,18 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 
   let stopped: Promise<unknown> | undefined
   return {
-    ...{ objects, stateGuard, progress, metrics, served, counters },
-    applications,
+    ...{ objects, platform, progress, metrics, served, counters },
     authorization,
     calls,
     incomingCalls,
     callerSideCalls,
     router,
     locality,
-    rehearsals,
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
     stopObjects: () => {
       operatorCalls.close()
       attributed.close()
-      const stop = () =>
-        Promise.all([rehearsals.close(), applications.close(objects.close(STOP_MS)), callerSideCalls.close()])
-      stopped ??= applications.finishCommands(STOP_MS)?.then(stop) ?? stop()
+      stopped ??= platform.stop(STOP_MS, () => Promise.all([objects.close(STOP_MS), callerSideCalls.close()]))
       return stopped
     }
   }
@@ -221,7 +199,6 @@ function createSite(
     outward,
     kept,
     previous: createPreviousStates(options.data, logs.objects, { loop, bundles }, restores),
-    spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
     directory: join(options.data, 'objects'),
     peer: core.id,
     group: options.group,
@@ -235,22 +212,16 @@ function createSite(
 }
 
 function createSupervisor(
-  { options, sandbox, network, core, loop, upcalls, logs, settings }: Below,
+  { sandbox, network, core, loop, upcalls, logs, settings }: Below,
   site: ObjectSite,
   locality: Locality,
-  handlers: Pick<ObjectSupervisorInit, 'extension' | 'stateGuard' | 'post' | 'progress' | 'served' | 'stops'>
+  handlers: Platform['supervision'] & Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops'>
 ): ObjectSupervisor {
   settings.add(() => findUnreversed(core))
   return new ObjectSupervisor({
     ...site,
     ...handlers,
     isConfined: sandbox.bwrap !== null,
-    ports: (object) => ({
-      addresses: options.portsAddresses,
-      ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
-      failed: warnRarely(logs.objects, object)
-    }),
-    isRollingOut: (object) => isRollingOut(core, object),
     mustEnd: (reason) => upcalls.emit('replaced', reason),
     isServedElsewhere: (object, { isFromGateway }) =>
       (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
@@ -310,24 +281,6 @@ function selectPublished<State extends { object: string }>(states: readonly Stat
   const newest = new Set(new Map(states.map((one) => [one.object, one])).values())
   const chosen = [...states.filter((one) => !newest.has(one)), ...newest].slice(-MAX_PREVIOUS_STATES)
   return states.length === 0 ? undefined : states.filter((one) => chosen.includes(one))
-}
-
-const isUnsettled = ({ target, serving, why }: ObjectRecord): boolean =>
-  target > 0 || !serving || why?.kind === 'minReady'
-
-/** Returns true if this peer or a member of its group has a turn or a pending upgrade of the object, is not serving it, or has to stay ready. */
-function isRollingOut(core: Below['core'], object: string): boolean {
-  const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
-  if (core.members().some(({ peer }) => core.annexOf(peer).turn !== undefined)) return true
-  return [core.versionVector[object], ...others].some(
-    (one) => one !== undefined && !isPlacedElsewhere(one) && isUnsettled(one)
-  )
-}
-
-/** Returns a throttled logger, because every connection to a port may fail for the same reason. */
-function warnRarely(log: Logger, object: string): (reason: string) => void {
-  const warn = throttled((message) => log.warn({ object }, message))
-  return (reason) => warn(reason, {})
 }
 
 /** Returns a function that tells the fleet that a version is in use. */

@@ -153,7 +153,7 @@ export class OperatorEndpoints {
 
   /** @param ownHost the identity of the programs that can read this peer's key, which need no ticket */
   #controlHandlers(ownHost: string): ControlHandlers {
-    const { options, bundles, core, loop, authorization, rehearsals, applications } = this.#below
+    const { options, bundles, core, loop, authorization, platform } = this.#below
     const { submissions } = this
     return {
       admit: ({ peer, ticket }) => {
@@ -168,7 +168,7 @@ export class OperatorEndpoints {
         const findChange = () => this.#markProgress() !== this.#seen.get(client) || undefined
         if (findChange() === undefined) await this.#below.changes.until(findChange, ms)
       },
-      strayFiles: (object, rules) => applications.findStrayFiles(object, rules),
+      strayFiles: (object, rules) => platform.applications.findStrayFiles(object, rules),
       history: () => {
         this.#history.catchUp(this.status({ abridged: true }))
         return { ...historyOf(core), events: this.#history.events }
@@ -176,9 +176,9 @@ export class OperatorEndpoints {
       findings: (proof, { peer: client }) => {
         checkFindingsAccess(core.roots.trust.root.bytes, { peer: core.id, client }, proof)
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
-        return rehearsals.details()
+        return platform.listFindings()
       },
-      keptData: (object, version) => applications.describeKeptData(object, version),
+      keptData: (object, version) => platform.applications.describeKeptData(object, version),
       testNotification: (token) => {
         // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.
         if (this.#below.trust.isPrivate || this.#isLocal(token ?? ''))

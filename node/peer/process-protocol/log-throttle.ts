@@ -1,9 +1,7 @@
-/** Limits the length and rate of log lines from hosted processes, so that output neither floods a log nor delays anything. */
-import type { Readable } from 'node:stream'
 import { inspect } from 'node:util'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { MAX_LINE_LENGTH } from '../../base/os/lines.ts'
 
-const MAX_LINE_LENGTH = 4096
 const MAX_FIELDS = 16
 const MAX_NAME_LENGTH = 64
 const MAX_FIELD_LENGTH = 1024
@@ -16,8 +14,6 @@ const HOLD_MS = 1_000
 /** A longer line counts as several lines, so that a limit bounds the bytes too. */
 const USUAL_LINE_LENGTH = 512
 const DROPPED = 'lines were dropped because of the rate limit'
-/** After a chunk of this size, the reader of a stream lets other work run. */
-const LARGE_CHUNK = 16 * 1024
 
 /**
  * Matches the lines of a crash report that do not state the cause: empty lines, indented lines, closing brackets and the
@@ -119,23 +115,4 @@ function shortened(value: unknown, length: number): Value {
   if (typeof value === 'number' || typeof value === 'boolean' || value === null) return value
   const text = typeof value === 'string' ? value : inspect(value, SHORT)
   return text.slice(0, length)
-}
-
-/** Calls `line` for every line of a stream. Long lines are split. */
-export function eachLine(stream: Readable, line: (text: string) => void): void {
-  let rest = ''
-  stream.setEncoding('utf8')
-  stream.on('data', (chunk: string) => {
-    const lines = (rest + chunk).split('\n')
-    rest = lines.pop()!
-    for (const text of lines) line(text)
-    for (; rest.length > MAX_LINE_LENGTH; rest = rest.slice(MAX_LINE_LENGTH)) line(rest.slice(0, MAX_LINE_LENGTH))
-    if (chunk.length < LARGE_CHUNK) return
-    // Node reads up to 32 chunks of a stream before it turns to anything else, such as a health check.
-    stream.pause()
-    setImmediate(() => stream.resume())
-  })
-  stream.on('end', () => {
-    if (rest !== '') line(rest)
-  })
 }

@@ -1,6 +1,6 @@
 /**
- * The entry point of a hosted process (SPEC H4). The process runs one object, one transform function or one command, inspects the
- * states of a rehearsal, or test-imports one module. It exits when its pipe to the daemon closes.
+ * Serves the daemon's requests in a hosted process (SPEC H4). The process runs one object, one transform function or one command,
+ * inspects the states of a rehearsal, or test-imports one module.
  */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
@@ -12,21 +12,22 @@ import type { OutwardCall } from '../../../src/versions/chain-interface.ts'
 import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { logChangedValues } from '../../base/encoding/value-codec.ts'
+import { NotStarted } from '../../base/os/not-started.ts'
 import { lacksSpace } from '../../base/os/system-errors.ts'
 import { type StateChanges, watchBackups } from '../../base/sqlite/object-state.ts'
-import type { CommandRequest, RunningCommand } from '../../platform/applications/sandbox/commands/command-runner.ts'
+import type { CommandRequest, RunningCommand } from '../process-protocol/command.ts'
 import { countdown } from '../process-protocol/deadlines.ts'
 import {
-  type ApplicationSetting,
   type CallerSidePlan,
   type LinkPlan,
   LOG_ARGUMENTS,
-  NotStarted,
   type ObjectPlan,
   type TransformPlan
 } from '../process-protocol/host.ts'
+import type { Handlers } from '../process-protocol/ipc.ts'
 import { encoded, IpcChannel } from '../process-protocol/ipc.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
+import type { ProcessExtension } from './extension.ts'
 import {
   callHandlers,
   type FailedCall,
@@ -65,164 +66,165 @@ let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
 let errors: ThrownErrors | undefined
 let isApplicationKilled = false
+let extension: ProcessExtension
+let conversation: IpcChannel
 
-const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
-  maxFrameBytes,
-  maxQueuedBytes,
-  // One event loop turn may execute many calls. With this limit, the first response does not have to wait until all of them
-  // have finished.
-  longestTurnMs: 2,
-  closed: () => process.exit(0),
-  lost: (kind, _, reason) => new CallError('Unavailable', `${kind}: ${reason}`),
-  handlers: {
-    warm: async ([plan]: [ObjectPlan]) => {
-      modules.push(...plan.links)
-      await offerRuntime(plan)
-      object = await reported('import failed', ObjectRuntime.warm(plan, outward))
-      // The clients of an application send requests over connections, and make no calls.
-      if (plan.ahead) await ahead(() => runObjectOnce(plan.application === undefined))
-      flushCompileCache()
-      return object.hasInstallation
-    },
-    unpack: () => reported('the files could not be unpacked', runtime().unpack()).catch(rethrowHostFailure),
-    install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
-    start: async () => {
-      const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
-      const { acceptsConnections, failureStatuses, healthPath, hasWeakCheck, healthStatus } = runtime()
-      return {
-        ...started,
-        acceptsConnections,
-        ...(hasWeakCheck && { hasWeakCheck }),
-        ...(healthStatus !== undefined && { healthStatus }),
-        ...(failureStatuses === undefined ? {} : { failureStatuses }),
-        ...(healthPath === undefined ? {} : { healthPath })
-      }
-    },
-    health: () => reported('health failed', runtime().health()).catch(rethrowHostFailure),
-    serve: () => runtime().serve(),
-    'holds-data': () => runtime().holdsData(),
-    ...callHandlers(runtime, {
-      threw,
-      begun: (ids) => conversation.notify('begun', ids),
-      waiting: (ids) => conversation.notify('waiting', ids)
-    }),
-    'announce-drain': () => runtime().announceDrain(),
-    simulate: ([link]: [LinkPlan]) => {
-      modules.push(link)
-      return reported(`the adapter for version ${link.version} did not start`, runtime().simulate(link))
-    },
-    renumber: ([links, isTrial]: [LinkPlan[], boolean]) => {
-      modules.push(...links)
-      return reported('an adapter of the rollback did not start', runtime().renumber(links, isTrial))
-    },
-    connect: async ([id, version]: [number, number]) =>
-      sendSocket(id, await (command?.accept?.() ?? runtime().connect(version))),
-    remove: ([versions]: [number[]]) => runtime().remove(versions),
-    stop: async ([boundMs]: [number]) => {
-      const stopped = await runtime().stop(boundMs)
-      // The daemon kills this process once it gets this response, so wait until the responses to pending calls have been sent.
-      await new Promise(setImmediate)
-      return { ...stopped, isKilled: isApplicationKilled }
-    },
-    members: ([list]: [GroupMember[]]) => {
-      members = list
-    },
-    place: async ([plan]: [CallerSidePlan]) => {
-      const { CallerSideObjects } = await import('./caller-side-objects.ts')
-      callerSide ??= new CallerSideObjects({ log: outward.log, call: passOn })
-      await callerSide.add(plan)
-    },
-    'warm-guest': async ([plan]: [CallerSidePlan]) => {
-      modules.push(...plan.links)
-      callerSideLinks = await makeCallerSideLinks(plan, {
-        delegate: ({ args, ...call }) => ask('delegate', call, args),
-        log: outward.log
-      })
-      flushCompileCache()
-    },
-    visit: async ([run, method, callId, held, timeoutMs, passed]: VisitArguments) => {
-      if (callerSideLinks === null) throw new Error('no adapter has been loaded in this process')
-      const args = passed.value as Value[]
-      const answer = callerSideLinks.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
-      return encoded(await reported(`${method} threw`, answer, { callId, args }))
-    },
-    'warm-transform': async ([plan]: [TransformPlan]) => {
-      // This is loaded on demand, because processes that run objects do not need the code that copies state.
-      const transforms = await import('./transform.ts')
-      await offerRuntime(plan)
-      transform = await transforms.Transform.warm(plan, {
-        log: outward.log,
-        progress: (fraction) => conversation.notify('progress', fraction)
-      })
-      await ahead(() => runTransformOnce(plan.module !== null))
-      flushCompileCache()
-    },
-    'release-file': () => runtime().state.releaseFile(),
-    'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(rethrowHostFailure),
-    'copy-snapshot': ([reserveBytes, isLast]: [number, boolean]) =>
-      warmed().copySnapshot(reserveBytes, isLast).catch(rethrowHostFailure),
-    'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed).catch(rethrowHostFailure),
-    changes: () => Encoded.of(runtime().state.changes()),
-    'copy-apart': ([reserveBytes, hasStore]: [number, boolean]) =>
-      warmed().copyApart(reserveBytes, hasStore).catch(rethrowHostFailure),
-    'convert-ahead': async ([reserveBytes]: [number]) => {
-      if (warmed().convertsAhead) (await import('./small-heap.ts')).keepHeapSmall()
-      return await warmed().convertAhead(reserveBytes).catch(rethrowHostFailure)
-    },
-    follow: ([changes]: [Encoded]) =>
-      warmed()
-        .follow(changes.value as unknown as StateChanges)
-        .catch(rethrowHostFailure),
-    'end-ahead': () => warmed().endAhead(),
-    'try-migrate': async ([reserveBytes]: [number]) => {
-      const { offerToOomKiller } = await import('../../base/os/processes.ts')
-      // The host may lack the memory for both the trial and the version that is serving.
-      offerToOomKiller(process.pid)
-      return await warmed().tryMigrate(reserveBytes)
-    },
-    transform: async ([reserveBytes, hasStore, trial]: [number, boolean, MigrateTrial | null]) => {
-      const unkept = await warmed().run(reserveBytes, hasStore, trial ?? undefined)
-      return { unkept, outcome: warmed().outcome }
-    },
-    'start-command': async ([request]: [CommandRequest]) => {
-      const { startCommand } = await import('../../platform/applications/sandbox/commands/command-runner.ts')
-      await offerRuntime(request)
-      command = await startCommand(request, conversation).catch(rethrowHostFailure)
-    },
-    command: ([method, ...args]: [keyof RunningCommand, ...unknown[]]) =>
-      Reflect.apply(command![method]!, command, args),
-    ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
-    inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
-    compile: async () => {
-      // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
-      await Promise.all([import('./transform.ts'), import('../../base/sqlite/changed-keys.ts')])
-      await Promise.all([
-        import('../../platform/applications/sandbox/peer-runtime.ts'),
-        import('../../platform/applications/sandbox/stale-files.ts')
-      ])
-      await Promise.all([
-        import('../../../src/schedule/custom-api.ts'),
-        import('../../platform/applications/sandbox/commands/command-runner.ts')
-      ])
-      await Promise.all([
-        import('../../platform/applications/sandbox/unsaved-files.ts'),
-        import('../../platform/applications/sandbox/lasting-strays.ts')
-      ])
-      await import('../../platform/applications/sandbox/parked-state.ts')
-      flushCompileCache()
-    },
-    probe: async ([module]: [string]) => {
-      await importDefault(module)
+/** Serves the daemon until its pipe closes, and then exits. */
+export function serveDaemon(platform: ProcessExtension): void {
+  extension = platform
+  conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
+    maxFrameBytes,
+    maxQueuedBytes,
+    // One event loop turn may execute many calls. With this limit, the first response does not have to wait until all of them
+    // have finished.
+    longestTurnMs: 2,
+    closed: () => process.exit(0),
+    lost: (kind, _, reason) => new CallError('Unavailable', `${kind}: ${reason}`),
+    handlers
+  })
+  logChangedValues(outward.log)
+  // The last lines before an exit usually state its cause.
+  process.on('exit', () => conversation.finish())
+}
+
+const handlers: Handlers = {
+  warm: async ([plan]: [ObjectPlan]) => {
+    modules.push(...plan.links)
+    await extension.beforeImport(plan, conversation, onApplicationKilled)
+    object = await reported(
+      'import failed',
+      ObjectRuntime.warm(plan, { ...outward, applications: extension.applications })
+    )
+    // The clients of an application send requests over connections, and make no calls.
+    if (plan.ahead) await ahead(() => runObjectOnce(plan.application === undefined))
+    flushCompileCache()
+    return object.hasInstallation
+  },
+  unpack: () => reported('the files could not be unpacked', runtime().unpack()).catch(rethrowHostFailure),
+  install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
+  start: async () => {
+    const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
+    const { acceptsConnections, failureStatuses, healthPath, hasWeakCheck, healthStatus } = runtime()
+    return {
+      ...started,
+      acceptsConnections,
+      ...(hasWeakCheck && { hasWeakCheck }),
+      ...(healthStatus !== undefined && { healthStatus }),
+      ...(failureStatuses === undefined ? {} : { failureStatuses }),
+      ...(healthPath === undefined ? {} : { healthPath })
     }
+  },
+  health: () => reported('health failed', runtime().health()).catch(rethrowHostFailure),
+  serve: () => runtime().serve(),
+  'holds-data': () => runtime().holdsData(),
+  ...callHandlers(runtime, {
+    threw,
+    begun: (ids) => conversation.notify('begun', ids),
+    waiting: (ids) => conversation.notify('waiting', ids)
+  }),
+  'announce-drain': () => runtime().announceDrain(),
+  simulate: ([link]: [LinkPlan]) => {
+    modules.push(link)
+    return reported(`the adapter for version ${link.version} did not start`, runtime().simulate(link))
+  },
+  renumber: ([links, isTrial]: [LinkPlan[], boolean]) => {
+    modules.push(...links)
+    return reported('an adapter of the rollback did not start', runtime().renumber(links, isTrial))
+  },
+  connect: async ([id, version]: [number, number]) =>
+    sendSocket(id, await (command?.accept?.() ?? runtime().connect(version))),
+  remove: ([versions]: [number[]]) => runtime().remove(versions),
+  stop: async ([boundMs]: [number]) => {
+    const stopped = await runtime().stop(boundMs)
+    // The daemon kills this process once it gets this response, so wait until the responses to pending calls have been sent.
+    await new Promise(setImmediate)
+    return { ...stopped, isKilled: isApplicationKilled }
+  },
+  members: ([list]: [GroupMember[]]) => {
+    members = list
+  },
+  place: async ([plan]: [CallerSidePlan]) => {
+    const { CallerSideObjects } = await import('./caller-side-objects.ts')
+    callerSide ??= new CallerSideObjects({ log: outward.log, call: passOn })
+    await callerSide.add(plan)
+  },
+  'warm-guest': async ([plan]: [CallerSidePlan]) => {
+    modules.push(...plan.links)
+    callerSideLinks = await makeCallerSideLinks(plan, {
+      delegate: ({ args, ...call }) => ask('delegate', call, args),
+      log: outward.log
+    })
+    flushCompileCache()
+  },
+  visit: async ([run, method, callId, held, timeoutMs, passed]: VisitArguments) => {
+    if (callerSideLinks === null) throw new Error('no adapter has been loaded in this process')
+    const args = passed.value as Value[]
+    const answer = callerSideLinks.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
+    return encoded(await reported(`${method} threw`, answer, { callId, args }))
+  },
+  'warm-transform': async ([plan]: [TransformPlan]) => {
+    // This is loaded on demand, because processes that run objects do not need the code that copies state.
+    const transforms = await import('./transform.ts')
+    await extension.beforeImport(plan, conversation, onApplicationKilled)
+    transform = await transforms.Transform.warm(plan, {
+      log: outward.log,
+      applications: extension.applications,
+      progress: (fraction) => conversation.notify('progress', fraction)
+    })
+    await ahead(() => runTransformOnce(plan.module !== null))
+    flushCompileCache()
+  },
+  'release-file': () => runtime().state.releaseFile(),
+  'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(rethrowHostFailure),
+  'copy-snapshot': ([reserveBytes, isLast]: [number, boolean]) =>
+    warmed().copySnapshot(reserveBytes, isLast).catch(rethrowHostFailure),
+  'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed).catch(rethrowHostFailure),
+  changes: () => Encoded.of(runtime().state.changes()),
+  'copy-apart': ([reserveBytes, hasStore]: [number, boolean]) =>
+    warmed().copyApart(reserveBytes, hasStore).catch(rethrowHostFailure),
+  'convert-ahead': async ([reserveBytes]: [number]) => {
+    if (warmed().convertsAhead) (await import('./small-heap.ts')).keepHeapSmall()
+    return await warmed().convertAhead(reserveBytes).catch(rethrowHostFailure)
+  },
+  follow: ([changes]: [Encoded]) =>
+    warmed()
+      .follow(changes.value as unknown as StateChanges)
+      .catch(rethrowHostFailure),
+  'end-ahead': () => warmed().endAhead(),
+  'try-migrate': async ([reserveBytes]: [number]) => {
+    const { offerToOomKiller } = await import('../../base/os/processes.ts')
+    // The host may lack the memory for both the trial and the version that is serving.
+    offerToOomKiller(process.pid)
+    return await warmed().tryMigrate(reserveBytes)
+  },
+  transform: async ([reserveBytes, hasStore, trial]: [number, boolean, MigrateTrial | null]) => {
+    const unkept = await warmed().run(reserveBytes, hasStore, trial ?? undefined)
+    return { unkept, outcome: warmed().outcome }
+  },
+  'start-command': async ([request]: [CommandRequest]) => {
+    await extension.beforeImport(request, conversation, onApplicationKilled)
+    command = await extension.startCommand(request, conversation).catch(rethrowHostFailure)
+  },
+  command: ([method, ...args]: [keyof RunningCommand, ...unknown[]]) => Reflect.apply(command![method]!, command, args),
+  ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
+  inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
+  compile: async () => {
+    // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
+    await Promise.all([import('./transform.ts'), import('../../base/sqlite/changed-keys.ts')])
+    await Promise.all([import('../../../src/schedule/custom-api.ts'), extension.compile()])
+    flushCompileCache()
+  },
+  probe: async ([module]: [string]) => {
+    await importDefault(module)
   }
-})
+}
 
 const passOn = ({ args, ...call }: OutwardCall): Promise<Value> => ask('outward', call, args)
 
 const outward: RuntimeOutward = {
   call: (call) => (callerSide === null ? passOn(call) : callerSide.call(call)),
   members: () => members,
-  log: conversation.log,
+  log: (message, fields) => conversation.log(message, fields),
   counted: (...counted) => conversation.notify('counted', ...counted),
   faulty: (version, reason) => conversation.notify('faulty', version, reason),
   threw: (what, error) => void threw(what, error),
@@ -234,33 +236,9 @@ const outward: RuntimeOutward = {
   }
 }
 
-logChangedValues(outward.log)
-// The last lines before an exit usually state its cause.
-process.on('exit', () => conversation.finish())
-
-/** Lets the modules of an application run the peer's code, which other objects need not load. */
-async function offerRuntime({
-  application,
-  program,
-  mark,
-  volumeTargets,
-  overrides,
-  databaseCopy,
-  seals
-}: ApplicationSetting): Promise<void> {
-  if (application === undefined) return
-  if (databaseCopy !== undefined)
-    await (await import('../../platform/rehearsal/sandbox/database-relay.ts')).offerCopy(databaseCopy)
-  if (overrides !== undefined) (await import('../../library/program/host-variables.ts')).overrideVariables(overrides)
-  const runtime = await import('../../platform/applications/sandbox/peer-runtime.ts')
-  const { findOrphans } = await import('./marked-orphans.ts')
-  const onKilled = (): void => {
-    isApplicationKilled = true
-    outward.log('the application did not exit within "stopsWithin" after its stop signal, and was killed', {})
-  }
-  const report = (seal: unknown): void => conversation.notify('sealed', seal)
-  const hooks = { onKilled, findOrphans: () => findOrphans(mark) }
-  runtime.offerRuntime(application, program, hooks, seals && { ...seals, report }, volumeTargets)
+function onApplicationKilled(): void {
+  isApplicationKilled = true
+  outward.log('the application did not exit within "stopsWithin" after its stop signal, and was killed', {})
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

@@ -56,6 +56,7 @@ import type { CallerSidePlan, LinkPlan, ObjectPlan, Started } from '../process-p
 import { encoded, type Handlers } from '../process-protocol/ipc.ts'
 import { enterStablePaths } from '../process-protocol/stable-paths.ts'
 import { type CallProgress, Ticket, Tickets } from './call-tickets.ts'
+import type { ApplicationSteps } from './extension.ts'
 import type { RequestService } from './request-service.ts'
 
 /** `node:crypto` is loaded on first use, because loading it takes a tenth of the start of a process. */
@@ -75,6 +76,8 @@ export interface RuntimeOutward {
   isBackedUp?: () => boolean
   /** Reports that the state can no longer be written, so the process must exit. */
   fatal(error: Error): void
+  /** It is required for the object of an application. */
+  applications?: ApplicationSteps
 }
 
 type Construct = (context: SimulationContext) => HostedObject
@@ -154,8 +157,7 @@ export class ObjectRuntime {
 
   /** Only the host of an application asks this, because the directory of any other object counts as its data. */
   async holdsData(): Promise<boolean> {
-    const { holdsData } = await import('../../platform/applications/sandbox/statefulness.ts')
-    return holdsData(this.#plan.attemptDirectory, this.state)
+    return await this.#outward.applications!.holdsData(this.#plan.attemptDirectory, this.state)
   }
 
   async start(): Promise<Started> {
@@ -545,10 +547,10 @@ async function prepareStart(
   await Class?.[START_EARLY]?.(context)
   const unpack = () => Class?.[UNPACK_EARLY]?.(context)
   if (install === undefined) return { unpack }
-  const { removeStaleFiles } = await import('../../platform/applications/sandbox/stale-files.ts')
+  const cleanUp = await outward.applications?.loadCleanUp()
   const run = async (): Promise<void> => {
     await install(context)
-    await removeStaleFiles(directory, log)
+    await cleanUp?.(directory, log)
   }
   return { unpack, installation: { directory, run } }
 }

@@ -14,6 +14,7 @@ import { makeDirectories } from '../../base/files/directories.ts'
 import { copyInto, copyTree } from '../../base/files/mirror.ts'
 import { filesOf, ObjectState } from '../../base/sqlite/object-state.ts'
 import type { TransformPlan } from '../process-protocol/host.ts'
+import type { ApplicationSteps } from './extension.ts'
 
 export const OBJECT = 'object'
 /** The smallest increase in progress that is reported to operators, as a fraction of the whole. */
@@ -22,6 +23,8 @@ const PROGRESS_STEP = 0.01
 export interface TransformOutward {
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
+  /** It is required for the migration of an application. */
+  applications?: ApplicationSteps
 }
 
 /**

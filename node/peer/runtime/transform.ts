@@ -99,7 +99,7 @@ export class Transform {
   }
 
   static async warm(plan: TransformPlan, outward: TransformOutward): Promise<Transform> {
-    const code = await loadFunction(plan)
+    const code = await loadFunction(plan, outward)
     const early = code as { [START_EARLY]?(): void } | null
     if (code !== null && !(IN_PLACE in code)) early?.[START_EARLY]?.()
     return new Transform(plan, outward, code)
@@ -133,9 +133,7 @@ export class Transform {
 
   /** Looks at the code only once, before the object is paused. What the service writes there later is not data. */
   async #findCode(): Promise<void> {
-    const { CodeSplit } = await import('../../platform/applications/sandbox/parked-state.ts')
-    const split = CodeSplit.ofInstalled(filesOf(this.#plan.oldDirectory, OBJECT))
-    this.#omitted = split && { code: split.code, record: JSON.stringify(split.toRecord()) }
+    this.#omitted = await this.#outward.applications?.findCode(filesOf(this.#plan.oldDirectory, OBJECT))
   }
 
   /**
@@ -497,11 +495,14 @@ export class Transform {
   }
 }
 
-async function loadFunction({ module, restore }: TransformPlan): Promise<TransformFunction | null> {
+async function loadFunction(
+  { module, restore }: TransformPlan,
+  { applications }: TransformOutward
+): Promise<TransformFunction | null> {
   if (module === null) return null
   if (restore === undefined) return (await importDefault(module)) as TransformFunction
-  const { restoreOf } = await import('../../platform/applications/sandbox/application-restore.ts')
-  return restoreOf(await importDefault(module), filesOf(restore.undoneDirectory, OBJECT), restore.isOfRollback)
+  const undone = filesOf(restore.undoneDirectory, OBJECT)
+  return await applications!.restoreOf(await importDefault(module), undone, restore.isOfRollback)
 }
 
 function createInPlace(

@@ -9,8 +9,8 @@ import type { Pair } from '../../base/files/mirror.ts'
 import { unpackDurably } from '../../library/program/installation.ts'
 import { noChanges, planInstallation } from '../../library/program/installation-plan.ts'
 import { installedArchive } from '../../library/program/installation-record.ts'
+import type { PackedServer } from '../../peer/process-protocol/packed-server.ts'
 import { programsOf } from '../servers/sandbox/server-files.ts'
-import type { PackedServer } from '../servers/sandbox/server-runtime.ts'
 
 /**
  * Returns what must be copied into the export in addition to the server's own directory. The files are written by the copier,

@@ -3,12 +3,13 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { RescueWish } from '../../../src/overlay/protocol/turn.ts'
+import { NotStarted } from '../../base/os/not-started.ts'
 import { repeatWithoutOverlap } from '../../base/os/repeating.ts'
 import type { Running } from '../../peer/daemon/calls/object-service.ts'
 import type { Monitors } from '../../peer/daemon/monitors.ts'
+import type { DeletedFiles } from '../../peer/daemon/objects/extension.ts'
 import type { Resources } from '../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../peer/daemon/running-core.ts'
-import { NotStarted } from '../../peer/process-protocol/host.ts'
 import { statusIn } from '../../peer/processes/deleted-files.ts'
 import type { OwnProblem } from '../../peer/status/problems/kinds.ts'
 import { RESCUE_FILES } from '../../peer/store/data-directory.ts'
@@ -24,15 +25,18 @@ const SYNC_MS = 30_000
 
 interface Supervisor {
   serving(object: string): Running | undefined
-  unitOf(object: string): unknown
   directoryOf(object: string, attempt: number): string
 }
 
 export type StateGuardInit = Pick<Resources, 'options' | 'snapshot'> &
   Pick<RunningCore, 'core' | 'post'> &
-  Pick<Monitors, 'annex'> & { objects(): Supervisor; writersOf(object: string): Writers }
+  Pick<Monitors, 'annex'> & {
+    objects(): Supervisor
+    unitOf(object: string): unknown
+    writersOf(object: string): Writers
+  }
 
-export class StateGuard {
+export class StateGuard implements DeletedFiles {
   readonly #init: StateGuardInit
   readonly #watches = new Map<string, StateWatch>()
   readonly #wishes = new Map<string, RescueWish | undefined>()
@@ -86,7 +90,7 @@ export class StateGuard {
     const watch = new StateWatch({
       ...{ object, data: options.data, log: options.log, sandbox: options.sandbox },
       directoryOf: (attempt) => objects().directoryOf(object, attempt),
-      serving: () => (objects().unitOf(object) === undefined ? objects().serving(object) : undefined),
+      serving: () => (this.#init.unitOf(object) === undefined ? objects().serving(object) : undefined),
       writers: this.#init.writersOf(object),
       isUp: () => objects().serving(object) !== undefined && core.objects.get(object)?.isUp === true,
       changed: () => this.#report(object),

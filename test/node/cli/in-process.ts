@@ -10,7 +10,7 @@ import { type StartupStage, startupErrorOf } from '../../../node/cli/upstart-pee
 import { createClient } from '../../../node/client.ts'
 import { readConfiguration } from '../../../node/peer/config/configuration-loader.ts'
 import type { Configuration } from '../../../node/peer/config/settings.ts'
-import { startConfigured } from '../../../node/peer/daemon/daemon.ts'
+import { startConfigured } from '../../../node/platform/daemon.ts'
 import { type Ended, runUpstart } from './run-upstart.ts'
 
 export type { Ended } from './run-upstart.ts'

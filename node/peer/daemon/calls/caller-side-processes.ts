@@ -10,15 +10,10 @@ import { CallError, notExecuted } from '../../../../src/errors.ts'
 import { exactDuration } from '../../../../src/schedule/duration.ts'
 import type { PlacedLink, Placement } from '../../../../src/versions/placement.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { within } from '../../process-protocol/deadlines.ts'
-import {
-  type CallerSidePlan,
-  type CallerSideProcess,
-  type Host,
-  NotStarted,
-  type PassedDelegateCall
-} from '../../process-protocol/host.ts'
+import type { CallerSidePlan, CallerSideProcess, Host, PassedDelegateCall } from '../../process-protocol/host.ts'
 import type { BundlePath } from '../../processes/chain-plan.ts'
 import { Interrupted } from '../../processes/hosted-process.ts'
 

@@ -3,7 +3,7 @@
  * is shown if it occurs in the signed code. Runtimes and databases are not part of that code, so the words of their errors are listed.
  */
 import { constants } from 'node:os'
-import { findUnknown, wordsIn } from '../../../platform/rehearsal/public-names.ts'
+import { findUnknown, wordsIn } from './public-words.ts'
 import { FAILED_PAUSE_MS, PAUSE_FACTOR } from './route-words.ts'
 
 const USUAL_WORDS = new Set(

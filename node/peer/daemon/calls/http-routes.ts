@@ -14,13 +14,13 @@ import type { HostedObject } from '../../../../src/overlay/rollout/objects/hoste
 import { decodeVersion, isFromServiceFile } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../../src/upgrade/version-schema.ts'
 import { pairsIn } from '../../../base/http/framing.ts'
-import type { ReturningService } from '../../../platform/adoption/daemon/returning-service.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute } from '../../gateway/passthrough.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
+import type { Platform, ReturningService } from '../platform.ts'
 import type { RunningCore } from '../running-core.ts'
 import { tapRequest } from '../sampling/proxy-sampling.ts'
 import { serveInProcess } from './in-process-upstream.ts'
@@ -35,7 +35,7 @@ export interface HttpRoutesInit
   extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
     Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
-  applications: Pick<ObjectsAndCalls['applications'], 'findAsset' | 'isOverlapping'>
+  applications: Pick<Platform['applications'], 'findAsset' | 'isOverlapping'>
   /** For each object whose adoption is being undone, the service that is taking the data back. */
   returning: ReadonlyMap<string, ReturningService>
 }

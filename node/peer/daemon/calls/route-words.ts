@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { EventOf } from '../../../../src/overlay/protocol/events.ts'
 import { ANY_ID } from '../../../../src/overlay/protocol/route-window.ts'
 import { listWords, maskRoute } from '../../../../src/overlay/rollout/traffic/route-names.ts'
-import { maskSegments } from '../../../platform/rehearsal/public-names.ts'
 import type { ObjectProcess } from '../../process-protocol/host.ts'
 import type { Mask } from '../../processes/secret-mask.ts'
+import { maskSegments } from './public-words.ts'
 
 /** Visitors choose the words, so a search is followed by a pause of this many times its duration. */
 export const PAUSE_FACTOR = 10

@@ -11,9 +11,9 @@ import { makeDirectories, moveDirectory } from '../../../base/files/directories.
 import { removeGradually } from '../../../base/files/gradual-removal.ts'
 import { INPUT } from '../../../base/files/state-files.ts'
 import { filesOf, STATE_FILE } from '../../../base/sqlite/object-state.ts'
-import { parkIn, type SpareCode } from '../../../platform/applications/daemon/spare-code.ts'
 import { LENT_CODE } from '../../process-protocol/code-seals.ts'
-import type { Host, Outward } from '../../process-protocol/host.ts'
+import type { Outward } from '../../process-protocol/host.ts'
+import type { ReusedCode } from './extension.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
 
@@ -25,8 +25,7 @@ export interface AttemptDirectoriesInit {
   /** Keeps the old state after a migration. @default the state is deleted */
   previous?: PreviousStates
   /** Returns the spare directory for an object's code. @default no directory is reused */
-  spareCode?(object: string): SpareCode
-  host: Host
+  spareCode?(object: string): ReusedCode
   outward(object: string): Pick<Outward, 'log'>
 }
 
@@ -91,10 +90,10 @@ export class AttemptDirectories {
 
   /** Takes the code of a large application from a directory whose processes have exited, before that directory is removed or kept. */
   async reclaimCode(object: string, directory: string, isKept = false): Promise<void> {
-    const { spareCode, host, outward } = this.#init
+    const { spareCode, outward } = this.#init
     const spare = spareCode?.(object)
     try {
-      await spare?.reclaim(directory, parkIn(host))
+      await spare?.reclaim(directory)
     } catch (error) {
       if (isKept && spare?.isHalfParked(directory) === true) throw error
       outward(object).log(`the code in ${directory} could not be kept for reuse`, { reason: errorMessage(error) })

@@ -23,6 +23,7 @@
  */
 import type { ForcedStop } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { MigrateTrial } from '../../../../src/versions/in-place-transform.ts'
+import type { NotStarted } from '../../../base/os/not-started.ts'
 import type { ObjectPlan, ObjectProcess, TransformPlan, TransformProcess } from '../../process-protocol/host.ts'
 import type { CallDelivery, Running } from '../calls/object-service.ts'
 
@@ -189,4 +190,27 @@ export interface AttemptExtension {
     outcome: TransformProcess['outcome'],
     process: ObjectProcess | undefined
   ): Promise<void>
+}
+
+/** The directory of code that the attempts of a large object pass on to each other (SPEC Y43). */
+export interface ReusedCode {
+  /** Returns the size of the code in the directory of an attempt, or undefined if that code is not reused. */
+  measure(attempt: string): number | undefined
+  /** Whether the state of an attempt is incomplete until `reclaim` has succeeded. */
+  isHalfParked(attempt: string): boolean
+  /** Gives the directory to an attempt that has not installed its code yet. */
+  lend(attempt: string): Promise<void>
+  /** Takes the code from an attempt whose processes have exited. */
+  reclaim(attempt: string): Promise<void>
+  discard(): Promise<void>
+}
+
+/** Keeps the files that were deleted while an object had them open, and puts them back after its process has exited (SPEC D44). */
+export interface DeletedFiles {
+  /** Resolves with true if files of the object's state are deleted. */
+  look(object: string, isPatient?: boolean): Promise<boolean | NotStarted>
+  lookAtAll(isPatient?: boolean): Promise<void>
+  /** Resolves with true if files have been put back. */
+  settle(object: string): Promise<boolean>
+  onEnded(object: string): Promise<void>
 }

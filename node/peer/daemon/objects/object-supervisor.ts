@@ -18,18 +18,9 @@ import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
-import type { StateGuard } from '../../../platform/rescue/state-guard.ts'
-import type { HeldPortsInit } from '../../../platform/servers/daemon/held-ports.ts'
-import type { HostedServer } from '../../../platform/servers/daemon/hosted-server.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { removedError, takenOffError } from '../../calls/router.ts'
-import {
-  type CallerSidePlan,
-  type HostCall,
-  NotStarted,
-  type ObjectProcess,
-  type Started,
-  type Stopped
-} from '../../process-protocol/host.ts'
+import type { CallerSidePlan, HostCall, ObjectProcess, Started, Stopped } from '../../process-protocol/host.ts'
 import { chainLinks, futureLink } from '../../processes/chain-plan.ts'
 import { Interrupted } from '../../processes/hosted-process.ts'
 import { HOST_DEFAULTS } from '../../processes/options.ts'
@@ -42,9 +33,18 @@ import { RequestSample } from '../sampling/request-sample.ts'
 import { AttemptDirectories } from './attempt-directories.ts'
 import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
-import type { AttemptId, ObjectExtension, OldState, RehearsedStart, StopCause, Versions } from './extension.ts'
+import type {
+  AttemptId,
+  DeletedFiles,
+  ObjectExtension,
+  OldState,
+  RehearsedStart,
+  StopCause,
+  Versions
+} from './extension.ts'
 import { watchHealth } from './health-watch.ts'
 import { type ObjectSite, ProcessPlans } from './process-plans.ts'
+import type { Server, ServerInit } from './server-extension.ts'
 import { type ClosingObject, closeCallersFirst } from './shutdown-order.ts'
 import { type Attempt, asError, isTransient, UpgradeAttempt } from './upgrade-attempt.ts'
 
@@ -56,9 +56,6 @@ const NOTABLE_MS = 1_000
 /** If a restart has not stopped its unit within this time, the unit may be serving again, and a stop would need a permit. */
 const RESTART_DUE_MS = 30_000
 
-/** How long a connection to the `ports` of a server waits by default, in milliseconds. */
-const PORT_WAIT_MS = 300_000
-
 export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
   /** @default an object consists of its process and its state */
   extension?: ObjectExtension
@@ -69,16 +66,11 @@ export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
   /** Reports command results, process exits, lost copies and readiness changes to the core. */
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
-  stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
+  stateGuard?: DeletedFiles
+  /** Returns the same server whenever it is called for one object. @default no version may be a server */
+  openServer?(init: ServerInit): Promise<Server>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
-  /**
-   * Returns the addresses on which the peer accepts connections for a server, and how long it holds those connections.
-   * @default on loopback, for five minutes
-   */
-  ports?(object: string): Partial<HeldPortsInit>
-  /** Returns true if a member of the object's cluster is upgrading. @default false */
-  isRollingOut?(object: string): boolean
   progress?(object: string, fraction: number): void
   /** Called when an attempt's process stops for an upgrade. */
   stops?(object: string, attempt: number): void
@@ -96,7 +88,7 @@ interface Hosted {
   /** The upgrade attempt in progress. It is cleared when the attempt starts serving or is abandoned. */
   next: Attempt | undefined
   /** Undefined until a version of the object is a server. */
-  server?: HostedServer
+  server?: Server
   /** Attempts whose `abandon` command is still queued, possibly behind other commands for the same attempt. */
   readonly abandoned: Set<number>
   /** Serializes the commands of this object. */
@@ -164,21 +156,15 @@ export class ObjectSupervisor {
     return this.#init.schema(object, version).at(object, version)?.upgrade
   }
 
-  async #loadServer(hosted: Hosted): Promise<HostedServer> {
-    const { HostedServer } = await import('../../../platform/servers/daemon/hosted-server.ts')
+  async #loadServer(hosted: Hosted): Promise<Server> {
     const { name: object } = hosted
-    const { host, peer, group, schema, bundlePath, outward, ports, isRollingOut, post } = this.#init
-    hosted.server ??= new HostedServer({
+    const { host, peer, group, schema, bundlePath, outward, openServer, post } = this.#init
+    if (openServer === undefined) throw new Error('this peer cannot run servers')
+    hosted.server ??= await openServer({
       ...{ object, host, peer, group, bundlePath, post },
-      ports: {
-        addresses: [],
-        waitMs: PORT_WAIT_MS,
-        counted: (error) => hosted.service.countConnection(error),
-        ...ports?.(object)
-      },
+      counted: (error) => hosted.service.countConnection(error),
       schema: (version) => schema(object, version),
       directoryOf: (attempt) => this.directoryOf(object, attempt),
-      isRollingOut: () => isRollingOut?.(object) ?? false,
       log: (message, fields) => outward(object).log(message, fields)
     })
     return hosted.server
@@ -296,11 +282,6 @@ export class ObjectSupervisor {
     if (!needs.every((one) => isDeepStrictEqual(listNeeds(one), own))) return
     running.hasCallerSideLinks = true
     await process.place?.(plan)
-  }
-
-  /** Returns the systemd unit that runs an object, or undefined if the peer runs the object itself. */
-  unitOf(object: string): HostedServer['unit'] {
-    return this.#objects.get(object)?.server?.unit
   }
 
   unavailable(object: string): Unavailability {

@@ -3,31 +3,18 @@
  * files and unpacking them again takes minutes. The application has run in these files, so the peer only renames them, and the
  * process that gets them compares each one with the release.
  */
-import { existsSync, lstatSync, readdirSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../../../src/error-codes.ts'
-import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import { makeDirectories, move } from '../../../base/files/directories.ts'
-import { removeTree } from '../../../base/files/removed-trees.ts'
 import { PACKAGES } from '../../../base/files/state-files.ts'
 
 /** The directory is next to the copy of the data. */
-const triedCodeOf = (copy: string): string => join(dirname(copy), 'tried-code')
+export const triedCodeOf = (copy: string): string => join(dirname(copy), 'tried-code')
 
 /** What stays behind is unpacked again. The application may have locked a directory, or made a name that is not UTF-8. */
-const tryMove = (from: string, to: string): void =>
+export const tryMove = (from: string, to: string): void =>
   unlessCode(() => move(from, to), undefined, 'EXDEV', 'EACCES', 'ENOENT', 'ENOTEMPTY', 'EEXIST')
-
-/** Moves the outermost entries that hold no data out of the copy. @param data the entries of the service file */
-export async function keepTriedCode(copy: string, data: readonly string[]): Promise<void> {
-  if (!lstatSync(copy).isDirectory()) return
-  const kept = triedCodeOf(copy)
-  await removeTree(kept)
-  makeDirectories(kept)
-  const paths = new ApplicationPaths({ data, scratch: [] })
-  for (const name of readdirSync(copy))
-    if (!paths.isData(name) && !paths.containsData(name)) tryMove(join(copy, name), join(kept, name))
-}
 
 /** Moves the code of the last trial, if there is any, to where a process unpacks. @param files the place of its data */
 export function reuseTriedCode(copy: string, files: string): void {

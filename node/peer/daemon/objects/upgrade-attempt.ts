@@ -11,16 +11,16 @@ import type { Done } from '../../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { emptyDirectory } from '../../../base/files/removed-trees.ts'
 import { checkRoom, checkSpace, packagesIn, sizeOf } from '../../../base/files/state-files.ts'
+import type { NotStarted } from '../../../base/os/not-started.ts'
 import { isAtLimit, lacksSpace, namingFullDisk } from '../../../base/os/system-errors.ts'
 import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
-import type { SpareCode } from '../../../platform/applications/daemon/spare-code.ts'
 import { AttemptDriver, importAll } from '../../attempts/attempt-driver.ts'
 import { LENT_CODE } from '../../process-protocol/code-seals.ts'
-import type { NotStarted, ObjectProcess, TransformProcess } from '../../process-protocol/host.ts'
+import type { ObjectProcess, TransformProcess } from '../../process-protocol/host.ts'
 import { isDamage } from '../bundle-effects.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { EarlyCopy, FollowedObject } from './early-copy.ts'
-import type { AttemptExtension, OldState, Versions } from './extension.ts'
+import type { AttemptExtension, OldState, ReusedCode, Versions } from './extension.ts'
 
 /**
  * The copy strategies, indexed by the number of copies that were already lost for this version. The last strategy makes no
@@ -63,7 +63,7 @@ export interface UpgradeAttemptInit {
   /** The disk space that a copy must leave free, in bytes. */
   reserveBytes: number
   extension?: AttemptExtension | undefined
-  spareCode?: SpareCode | undefined
+  spareCode?: ReusedCode | undefined
   directoryOf(attempt: number): string
   /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>

@@ -9,8 +9,6 @@ import { advise } from '../../../../src/remedy.ts'
 import { listSharedEntries } from '../../../../src/upgrade/application/shared-code.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import { findRebootNeed } from '../../../base/os/reboot-need.ts'
-import { publishPatches } from '../../../platform/hosts/daemon/patch-reports.ts'
-import { findUnitProblems } from '../../../platform/servers/units/unit-problems.ts'
 import type { ServerHost } from '../../processes/server-host.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
 import { findMissingListeners } from '../../status/problems/missing-listeners.ts'
@@ -47,7 +45,7 @@ const LOST_AFTER_MS = 60_000
 type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles' | 'sandbox'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes' | 'post'> &
   Pick<Monitors, 'annex' | 'problems' | 'settings'> &
-  Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
+  Pick<ObjectsAndCalls, 'objects' | 'platform'> &
   ClientReportsInit & { host: ServerHost }
 
 export function connectReports(below: Below): LostPeers {
@@ -61,7 +59,6 @@ export function connectReports(below: Below): LostPeers {
     isUnconfined: below.sandbox.bwrap === null || undefined
   }))
   annex.addFields(() => ({ mayBeOffMs: below.settings.followed.mayBeOffMs ?? undefined }))
-  problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)
 
@@ -72,7 +69,6 @@ export function connectReports(below: Below): LostPeers {
   connectClientReports(below)
   publishTurns(below)
   publishVoting(below)
-  publishPatches(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())
@@ -122,7 +118,7 @@ function watchRebootNeed({ annex, now, options: { log } }: Below): void {
   })
 }
 
-function watchDisk({ options, snapshot, store, core, upcalls, annex, stateGuard }: Below): void {
+function watchDisk({ options, snapshot, store, core, upcalls, annex, platform }: Below): void {
   const { data, log, reportIntervalMs } = options
   let failure = ''
   const succeeds = (work: () => void): boolean => {
@@ -145,7 +141,7 @@ function watchDisk({ options, snapshot, store, core, upcalls, annex, stateGuard 
       const signs: unknown[] = []
       for (const [object, { state, server, publishedTraffic }] of core.objects) {
         signs.push(state.current, publishedTraffic, server && Math.floor(Date.now() / SERVER_WRITE_MS))
-        succeeds(() => signs.push(stateGuard.watchOf(object).activity))
+        succeeds(() => signs.push(platform.activityOf(object)))
       }
       return JSON.stringify(signs)
     },
@@ -195,15 +191,6 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
   })
   upcalls.on('settled', () => servers.onSettled())
   problems.add(() => servers.problems())
-  problems.add(() =>
-    [...core.objects].flatMap(([object, { state }]) => {
-      const unit = objects.unitOf(object)
-      const found = unit === undefined ? [] : [...findUnitProblems(object, unit, core.turn?.held !== undefined, now())]
-      // A version needs no rollback here once this peer neither runs it nor is going to install it.
-      const versions = [undefined, state.current?.version, targetOf(state.phase)]
-      return found.filter(({ subject }) => versions.includes(subject.version))
-    })
-  )
 }
 
 export const findPostponed = (core: Below['core']): OwnProblem[] =>

@@ -1,9 +1,9 @@
 /** The directories that the operator allows as volumes on this host (SPEC Y61). */
 import { isSystemError } from '../../../../src/error-codes.ts'
 import { listWritable, type Volumes } from '../../../../src/upgrade/application/volumes.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { obstacle } from '../../../base/os/system-errors.ts'
-import { NotStarted } from '../../process-protocol/host.ts'
 import type { MountMemory } from './mount-memory.ts'
 import { findOwnPath } from './own-directories.ts'
 import {

@@ -10,7 +10,7 @@ import { moveDirectory } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
 import { openFilesBelow } from '../../../base/os/open-files.ts'
 import { AttemptDriver } from '../../../peer/attempts/attempt-driver.ts'
-import { keepTriedCode, reuseTriedCode } from '../../../peer/daemon/objects/tried-code.ts'
+import { reuseTriedCode } from '../../../peer/daemon/objects/tried-code.ts'
 import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import { processesOf } from '../../../peer/processes/orphans.ts'
 import { markOfHost } from '../../../peer/processes/process-mark.ts'
@@ -19,6 +19,7 @@ import { locateDisposable } from '../../../peer/processes/volumes/volume-source.
 import { copyOf, trialCopyOf, trialOf } from '../../../peer/store/adoption-directory.ts'
 import { ServerProcess } from '../../servers/daemon/server-process.ts'
 import type { Trial } from '../peer-requests.ts'
+import { keepTriedCode } from './keep-tried-code.ts'
 import { findOldPath } from './old-path-search.ts'
 
 export interface TrialInit {

@@ -14,9 +14,9 @@ import type {
   StopCause,
   Versions
 } from '../../../peer/daemon/objects/extension.ts'
+import type { FindAsset } from '../../../peer/daemon/platform.ts'
 import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import { ApplicationAttempt, type ApplicationAttemptInit } from './application-attempt.ts'
-import type { FindAsset } from './assets/asset-search.ts'
 import { TunnelledAssets } from './assets/tunnelled-assets.ts'
 import type { FrontPages } from './front-pages.ts'
 import { OverlappedDirectories } from './overlapped-directories.ts'

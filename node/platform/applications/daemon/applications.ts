@@ -6,13 +6,13 @@ import { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directo
 import type { ObjectExtension } from '../../../peer/daemon/objects/extension.ts'
 import type { PreviousState } from '../../../peer/daemon/objects/previous-states.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
+import type { ApplicationRequests, FindAsset } from '../../../peer/daemon/platform.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import type { StrayFiles, StrayRules } from '../../../peer/process-protocol/stray-files.ts'
 import type { KeptData } from '../../../peer/status/applications/kept-copies.ts'
 import type { Writers } from '../../rescue/state-watch.ts'
 import { ApplicationExtension } from './application-extension.ts'
-import type { FindAsset } from './assets/asset-search.ts'
 import { ReleaseAssets } from './assets/release-assets.ts'
 import { watchCorrections } from './corrected-releases.ts'
 import { FRONT_PAGES, type FrontPageReports, FrontPages } from './front-pages.ts'
@@ -35,9 +35,9 @@ type Below = Resources & RunningCore & Monitors
  * members are for the listeners, the operators' requests and the watch for deleted files. No part
  * refers to the supervisor.
  */
-export class Applications {
+export class Applications implements ApplicationRequests {
   readonly findAsset: FindAsset
-  readonly frontPages: FrontPages
+  readonly #frontPages: FrontPages
   readonly #below: Below & { directories: AttemptDirectories }
   readonly #stateUsers: StateUsers
   readonly #taskServer: TaskServer
@@ -83,7 +83,7 @@ export class Applications {
     this.#smokeTests = new SmokeRunner({ ...below, tasks: this.#stateUsers.tasks, findAsset: this.findAsset, serving })
     upcalls.on('smokeTest', (effect) => this.#smokeTests.perform(effect))
 
-    this.frontPages = createFrontPages(below, site)
+    this.#frontPages = createFrontPages(below, site)
     this.#extension = new ApplicationExtension({
       ...site,
       directories,
@@ -91,7 +91,7 @@ export class Applications {
       workerReports: reportWorkers(core, (event) => loop.post(event), logs.objects),
       stateUsers: this.#stateUsers,
       findAsset: this.findAsset,
-      frontPages: this.frontPages,
+      frontPages: this.#frontPages,
       countTasks: (object) => this.#stateUsers.tasks.countIfIdle(object),
       orderedCopy: (object, version) => findOrderedCopy(core, object, version),
       isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to)
@@ -103,7 +103,10 @@ export class Applications {
     return this.#extension
   }
 
-  /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */
+  onFrontPage(object: string, version: number, status: number): void {
+    this.#frontPages.onServed(object, version, status)
+  }
+
   isOverlapping(object: string, attempt: number): boolean {
     return this.#extension.isOverlapping(object, attempt)
   }
@@ -113,7 +116,6 @@ export class Applications {
     return this.#stateUsers.withTasks(object, this.#extension.workersOf(object))
   }
 
-  /** Whether an operator has ordered the restore of a kept state, and the object has yet to carry it out. */
   isOrdered(state: PreviousState): boolean {
     return isOrdered(this.#below.core, state)
   }
@@ -122,7 +124,6 @@ export class Applications {
     return listRestorable(this.#below.core, this.#below.bundles, object)
   }
 
-  /** @throws Refusal if the search has no result */
   async findStrayFiles(object: string, rules: StrayRules): Promise<StrayFiles> {
     const { StraySearch } = await import('./stray-search.ts')
     this.#straySearch ??= new StraySearch(this.#below)
@@ -142,7 +143,7 @@ export class Applications {
   }
 
   /** @param objectsClosed ends the tasks, whose callers stay connected until then to get their results */
-  async close(objectsClosed: Promise<void>): Promise<void> {
+  async close(objectsClosed: Promise<unknown>): Promise<void> {
     this.#provisions.close()
     await Promise.all([objectsClosed.finally(() => this.#taskServer.close()), this.#assets.close()])
   }

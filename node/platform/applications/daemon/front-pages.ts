@@ -1,7 +1,7 @@
 /** Makes up for a health check that gets only a 4xx, by requesting `/` once when a release or a restart begins to serve (SPEC Y52). */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { FrontPage } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { truncateText } from '../../../peer/status/problems/published-faults.ts'
 import { type PageResult, requestFrontPage, type Started } from './front-page-request.ts'
 

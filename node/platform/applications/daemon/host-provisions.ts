@@ -15,11 +15,11 @@ import {
 } from '../../../../src/upgrade/application/application-description.ts'
 import { listApplications } from '../../../../src/upgrade/application/standing-releases.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { checkProvisions } from '../../../library/program/named-node.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
 import type { HostVolumes } from '../../../peer/processes/volumes/host-volumes.ts'
 
 const POLL_MS = 1_000

@@ -4,55 +4,23 @@
  *
  * An application has run in the directory, so this class only renames and removes it. Sandboxed processes do the rest.
  */
-import { existsSync, lstatSync, mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, mkdirSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
-import { z } from 'zod'
 import { unlessCode } from '../../../../src/error-codes.ts'
-import { hashSchema } from '../../../../src/names.ts'
 import { makeDirectories, move } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
 import { RECORD } from '../../../library/program/installation-record.ts'
-import { LENT_CODE, PARKING, readSeal, type Seal, sealFileOf } from '../../../peer/process-protocol/code-seals.ts'
+import type { ReusedCode } from '../../../peer/daemon/objects/extension.ts'
+import { LENT_CODE, PARKING, readSeal } from '../../../peer/process-protocol/code-seals.ts'
 import { within } from '../../../peer/process-protocol/deadlines.ts'
 import type { Host } from '../../../peer/process-protocol/host.ts'
-import type { Handlers } from '../../../peer/process-protocol/ipc.ts'
+import { sealsIn, storeSeal } from '../../../peer/processes/seal-store.ts'
 import { MIGRATION_RECORD } from '../sandbox/application-record.ts'
 
 const PARKING_MODULE = join(import.meta.dirname, `../sandbox/parked-state${extname(import.meta.filename)}`)
 const PARKING_MS = 600_000
 /** The record of about 500 files has this size. */
 const LARGE_RECORD_BYTES = 48 * 1024
-
-const sealSchema = z.strictObject({
-  inode: z.number().min(0),
-  createdAt: z.number(),
-  sha256: hashSchema,
-  bytes: z.int()
-})
-
-/** Returns the directory of the seals. @param host the private directory of a host */
-export const sealsIn = (host: string): string => join(host, 'seals')
-
-/** Without its seal, a directory is only slower to reuse. A write that fails leaves no valid seal. */
-function storeSeal(seals: string, seal: Seal): void {
-  const write = (): void => {
-    makeDirectories(seals)
-    writeFileSync(sealFileOf(seals, seal.inode), JSON.stringify(seal))
-  }
-  unlessCode(write, undefined, 'ENOSPC', 'EDQUOT')
-}
-
-/** Returns the handler for the reports of one process. Only its first report comes before any command of the application. */
-export function sealHandlers(seals: string): Handlers {
-  let isOpen = true
-  return {
-    sealed: ([reported]) => {
-      const isSeal = isOpen && reported !== null
-      isOpen = false
-      if (isSeal) storeSeal(seals, sealSchema.parse(reported))
-    }
-  }
-}
 
 /** Runs `parkState` in a sandboxed process. */
 type Park = (attempt: string, sealed?: string) => Promise<unknown>
@@ -160,3 +128,17 @@ export const parkIn = (host: Host) => async (attempt: string) => {
   const late = () => new Error('the code was not separated from the data in time')
   await within(process.run(attempt), PARKING_MS, late).finally(() => process.kill())
 }
+
+/** Returns the spare code of each object, as the supervisor uses it. @param directory the private directory of `host` */
+export const spareCodeOf =
+  (directory: string, host: Host) =>
+  (object: string): ReusedCode => {
+    const spare = new SpareCode(directory, object)
+    return {
+      measure: (attempt) => spare.measure(attempt),
+      isHalfParked: (attempt) => spare.isHalfParked(attempt),
+      lend: (attempt) => spare.lend(attempt),
+      reclaim: (attempt) => spare.reclaim(attempt, parkIn(host)),
+      discard: () => spare.discard()
+    }
+  }

@@ -30,6 +30,7 @@ import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import type { OwnProblem } from '../../../peer/status/problems/kinds.ts'
 import { type PatchFailure, revertibleSchema } from '../../../peer/status/problems/patch-kinds.ts'
 import { isDown, readableObjects } from '../../../peer/status/report/peer-status.ts'
+import type { Servers } from '../../servers/daemon/servers.ts'
 import { withoutArchitecture } from '../patching/apt-updates.ts'
 import {
   type InstalledTimer,
@@ -326,7 +327,7 @@ function describeRun(
   return hasBegun ? { window, state: 'done' } : { window, state: 'skipped', reason: 'its timer was interrupted' }
 }
 
-function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
+function observe({ core, servers }: Pick<Below, 'core' | 'servers'>): Services {
   const { turn } = core.annexOf(core.id)
   const installed = Object.entries(readableObjects(core.versionVector)).filter(([, { version }]) => version > 0)
   const after = turn?.hasFailed === true ? 'stalled' : 'recovering'
@@ -340,7 +341,7 @@ function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
     versions: Object.fromEntries(installed.map(([name, { version }]) => [name, version])),
     units: Object.fromEntries(
       installed.flatMap(([name]) => {
-        const unit = objects.unitOf(name)
+        const unit = servers.unitOf(name)
         return unit === undefined ? [] : [[name, unit.name]]
       })
     )
@@ -350,9 +351,9 @@ function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
 type Below = Pick<Resources, 'snapshot'> &
   Pick<RunningCore, 'core' | 'now' | 'post'> &
   Pick<Monitors, 'annex' | 'problems'> &
-  Pick<ObjectsAndCalls, 'objects'>
+  Pick<ObjectsAndCalls, 'objects'> & { servers: Pick<Servers, 'unitOf'> }
 
-export function publishPatches({ snapshot, core, now, post, objects, annex, problems }: Below): void {
+export function publishPatches({ snapshot, core, now, post, objects, servers, annex, problems }: Below): void {
   const files = new PatchFiles()
   const watch = new PatchWatch({
     files,
@@ -365,7 +366,7 @@ export function publishPatches({ snapshot, core, now, post, objects, annex, prob
         post({ type: 'repaired', object })
       }
     },
-    observe: () => observe({ core, objects }),
+    observe: () => observe({ core, servers }),
     // A directory that cannot be read does not show that the reboot has worked.
     findRebootNeed: () => {
       try {

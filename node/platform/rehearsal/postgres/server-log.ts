@@ -6,7 +6,7 @@
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { isDeepStrictEqual } from 'node:util'
-import { maskSegments } from '../public-names.ts'
+import { maskSegments } from '../../../peer/daemon/calls/public-words.ts'
 
 /** Each entry begins with its process, its SQLSTATE and its role, and ends with its origin. Further lines begin with a tab. */
 export const LOG_SETTINGS = {

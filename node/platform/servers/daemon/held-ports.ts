@@ -11,10 +11,10 @@ import { createServer, type Server, type Socket } from 'node:net'
 import { CallError } from '../../../../src/errors.ts'
 import { CLIENT_DESCRIPTORS, type ClientSlot } from '../../../base/os/descriptor-budget.ts'
 import { holdersOf, isPortTaken } from '../../../base/os/listening-ports.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { isDualStack, listeningAddresses } from '../../../base/os/port-addresses.ts'
 import { obstacle } from '../../../base/os/system-errors.ts'
 import { ABANDONED_CONNECTION } from '../../../peer/calls/call-counter.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
 import { type Allowance, ClientConnection, cut } from './forwarding.ts'
 
 export type PortPairs = readonly (readonly [outer: number, inner: number])[]

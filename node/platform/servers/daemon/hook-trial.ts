@@ -4,7 +4,7 @@ import type { HookFailure } from '../../../../src/overlay/protocol/events.ts'
 import { LASTING_MS } from '../../../../src/overlay/rollout/outages/outage-work.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import { isHostFault } from '../../../base/os/exit.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import type { HookExit } from '../sandbox/hook.ts'
 import type { TriedHook, VersionChange } from './version-change.ts'
 

@@ -2,15 +2,13 @@
  * Runs one object as a server, a program that clients connect to directly (SPEC X). It manages the server's processes, upgrade
  * attempts and hooks, and the ports that the peer holds for it across versions. Peers without servers do not load this module.
  */
-import type { DoneMember, Event, HookCommand } from '../../../../src/overlay/protocol/events.ts'
+import type { DoneMember, HookCommand } from '../../../../src/overlay/protocol/events.ts'
 import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import type { Schema } from '../../../../src/upgrade/version-schema.ts'
 import type { Running } from '../../../peer/daemon/calls/object-service.ts'
+import type { Server, ServerInit } from '../../../peer/daemon/objects/server-extension.ts'
 import type { Attempt, UpgradeAttempt } from '../../../peer/daemon/objects/upgrade-attempt.ts'
-import type { Log } from '../../../peer/process-protocol/log-throttle.ts'
-import { type BundlePath, currentLink } from '../../../peer/processes/chain-plan.ts'
-import type { ServerHost } from '../../../peer/processes/server-host.ts'
+import { currentLink } from '../../../peer/processes/chain-plan.ts'
 import type { HookFacts } from '../sandbox/hook.ts'
 import type { StagedFiles } from '../sandbox/server-files.ts'
 import { ManagedUnit } from '../units/managed-unit.ts'
@@ -23,18 +21,10 @@ import { ServerProcess } from './server-process.ts'
 import { type HookOutcome, runWithLimit, type ServerRunner } from './server-runner.ts'
 import { checkSettings, variablesOf } from './start-checks.ts'
 
-export interface HostedServerInit {
-  object: string
-  host: ServerHost
-  peer: string
-  group: string | null
+export interface HostedServerInit extends Omit<ServerInit, 'counted'> {
   ports: HeldPortsInit
-  schema(version: number): Schema
-  bundlePath: BundlePath
-  directoryOf(attempt: number): string
+  /** Whether a member of the server's cluster is upgrading. */
   isRollingOut(): boolean
-  log: Log
-  post(event: Extract<Event, { type: 'readiness' }>): void
 }
 
 /** The hook for each command, and the exit code with which the hook declines. 75 is EX_TEMPFAIL from sysexits.h. */
@@ -51,7 +41,7 @@ const formatDone = (done: readonly DoneMember[] = []): HookFacts => ({
   UPSTART_DONE_ADDRESSES: done.flatMap(({ hosts }) => hosts).join(' ')
 })
 
-export class HostedServer {
+export class HostedServer implements Server {
   readonly ports: HeldPorts
   /** Undefined unless the server's own systemd unit runs it. */
   unit: ManagedUnit | undefined

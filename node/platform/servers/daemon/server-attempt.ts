@@ -8,10 +8,11 @@
 
 import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 import { decodeMarkers } from '../../../../src/upgrade/version-facts.ts'
+import type { NotStarted } from '../../../base/os/not-started.ts'
 import type { Running } from '../../../peer/daemon/calls/object-service.ts'
 import type { OldState, Versions } from '../../../peer/daemon/objects/extension.ts'
 import type { Assessment, Attempt, Transformed, UpgradeAttempt } from '../../../peer/daemon/objects/upgrade-attempt.ts'
-import type { NotStarted, ObjectProcess } from '../../../peer/process-protocol/host.ts'
+import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import type { Log } from '../../../peer/process-protocol/log-throttle.ts'
 import type { HookFacts } from '../sandbox/hook.ts'
 import type { StagedFiles } from '../sandbox/server-files.ts'

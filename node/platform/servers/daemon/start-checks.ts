@@ -1,6 +1,7 @@
 /** The checks that keep an upgrade or a restart from stopping a server that nothing could replace (SPEC X2). */
 
-import { NotStarted, type ObjectProcess } from '../../../peer/process-protocol/host.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
+import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import type { HookResult } from '../sandbox/hook.ts'
 import type { StartVariables } from '../sandbox/server-runtime.ts'
 import { openInspection, type ServerVersion } from './server-channel.ts'

@@ -16,25 +16,19 @@ import { makeDirectories } from '../../../base/files/directories.ts'
 import { syncNow } from '../../../base/files/file-sync.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
 import { classifyFailedStart, isHostFault } from '../../../base/os/exit.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { Command } from '../../../library/program/command.ts'
 import { hostVariables } from '../../../library/program/host-variables.ts'
 import { type PackedFiles, unpackDurably } from '../../../library/program/installation.ts'
 import { basicEnvironment, nameLoopback } from '../../../library/program/process.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
+import type { PackedServer } from '../../../peer/process-protocol/packed-server.ts'
 import { findOrphans } from '../../../peer/runtime/marked-orphans.ts'
 import { commandWords, type HookExit, type HookFacts, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
 import { factsOf, PROBES, type ServerFacts } from './server-facts.ts'
 import { makeView, programsOf, ServerFiles, type StagedFiles } from './server-files.ts'
 import { type CommandField, checkPrograms } from './server-programs.ts'
-
-/** The static `server` field of the module that `pack` generates. */
-export interface PackedServer {
-  recipe: ServerProgram & { packed?: PackedFiles }
-  /** The base directory for the archive's relative path. */
-  bundle: string
-}
 
 export interface ServerPlan {
   peer: string

@@ -4,7 +4,7 @@ import { createConnection } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { z } from 'zod'
 import { advise, formatRemedy, type Remedy, upstart } from '../../../../src/remedy.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { readMessages, SOCKET, writeMessage } from '../root-agent/requests.ts'
 
 export type ConnectToAgent = () => Duplex

@@ -5,8 +5,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
+import { NotStarted } from '../../../base/os/not-started.ts'
 import { within } from '../../../peer/process-protocol/deadlines.ts'
-import { NotStarted } from '../../../peer/process-protocol/host.ts'
 import type { Log } from '../../../peer/process-protocol/log-throttle.ts'
 import type { FieldsOf, Installation, Operation } from '../root-agent/requests.ts'
 import { OutputTail } from '../sandbox/output-tail.ts'

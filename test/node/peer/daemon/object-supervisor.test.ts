@@ -3,18 +3,14 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
+import { NotStarted } from '../../../../node/base/os/not-started.ts'
 import { repeat } from '../../../../node/base/os/repeating.ts'
 import { STATE_FILE } from '../../../../node/base/sqlite/object-state.ts'
 import { AttemptDirectories } from '../../../../node/peer/daemon/objects/attempt-directories.ts'
 import type { ObjectExtension } from '../../../../node/peer/daemon/objects/extension.ts'
 import { ObjectSupervisor } from '../../../../node/peer/daemon/objects/object-supervisor.ts'
 import type { ObjectSite } from '../../../../node/peer/daemon/objects/process-plans.ts'
-import {
-  type Host,
-  NotStarted,
-  type ObjectPlan,
-  type ObjectProcess
-} from '../../../../node/peer/process-protocol/host.ts'
+import type { Host, ObjectPlan, ObjectProcess } from '../../../../node/peer/process-protocol/host.ts'
 import { ApplicationExtension } from '../../../../node/platform/applications/daemon/application-extension.ts'
 import { FrontPages } from '../../../../node/platform/applications/daemon/front-pages.ts'
 import { SigningWorld } from '../../../../sim/machine/simulated-signatures.ts'

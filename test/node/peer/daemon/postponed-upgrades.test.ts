@@ -1,7 +1,7 @@
 /** What a peer reports about an upgrade that its host has postponed (SPEC L20). */
 import assert from 'node:assert/strict'
+import { NotStarted } from '../../../../node/base/os/not-started.ts'
 import { findPostponed } from '../../../../node/peer/daemon/reports/own-reports.ts'
-import { NotStarted } from '../../../../node/peer/process-protocol/host.ts'
 import { partsOf } from '../../../../src/errors.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { LonePeer, OBJECT } from '../../../src/overlay/lone-peer.ts'

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { returnPeer, watchReturn } from '../../../../node/peer/daemon/joining/return-request.ts'
+import { watchReturn } from '../../../../node/peer/daemon/joining/return-request.ts'
 import { openStore, type Store } from '../../../../node/peer/store/store.ts'
+import { returnPeer } from '../../../../node/platform/export/return-peer.ts'
 
 describe('the return of a peer that has left (SPEC O12)', () => {
   let data: string

@@ -11,7 +11,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { pino } from 'pino'
 import { configurationSchema } from '../../../../node/peer/config/settings.ts'
-import { startPeer } from '../../../../node/peer/daemon/daemon.ts'
+import { startPeer } from '../../../../node/platform/daemon.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
 import { InlineHost } from '../../../harness/inline-host.ts'
 

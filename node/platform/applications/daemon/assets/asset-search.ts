@@ -1,17 +1,8 @@
-/** Decides whether an asset replaces the response of an application, and sends it (SPEC Y42). */
-
-import type { Headers } from '../../../../base/http/message.ts'
-import type { Answer } from '../../../../base/http/tunnel.ts'
+import type { Replace } from '../../../../peer/daemon/platform.ts'
 import { readRequestedPath } from '../../assets/asset-paths.ts'
 import { showsLack } from '../../assets/lacked-assets.ts'
 import type { AssetStore } from './asset-store.ts'
 import { type CrossOriginHeaders, readHeader } from './cross-origin-headers.ts'
-
-/** Takes the application's response, and returns the function that responds instead. Returns undefined if that response stands. */
-export type Replace = (status: number, headers: Headers) => Answer | undefined
-
-/** Returns undefined if no release has an asset at the request's path. */
-export type FindAsset = (object: string, method: unknown, target: string) => Replace | undefined
 
 export interface AssetSearch {
   store: AssetStore

@@ -7,6 +7,7 @@ import { CallError } from '../../../../../src/errors.ts'
 import { pairsIn } from '../../../../base/http/framing.ts'
 import { serveInProcess } from '../../../../peer/daemon/calls/in-process-upstream.ts'
 import type { Running } from '../../../../peer/daemon/calls/object-service.ts'
+import type { FindAsset } from '../../../../peer/daemon/platform.ts'
 import type { RunningCore } from '../../../../peer/daemon/running-core.ts'
 import {
   ProxyConnection,
@@ -16,7 +17,6 @@ import {
   type SettledRoute
 } from '../../../../peer/gateway/passthrough.ts'
 import { RequestOrder } from '../../../../peer/gateway/request-order.ts'
-import type { FindAsset } from '../assets/asset-search.ts'
 import type { SmokeRequests } from './smoke-requests.ts'
 
 export interface SmokeListenerInit extends Pick<RunningCore, 'changes'> {

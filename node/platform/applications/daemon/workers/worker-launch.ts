@@ -1,10 +1,10 @@
 /** Starts the process of a worker in the directory of the version that serves (SPEC Y39). */
 
+import { NotStarted } from '../../../../base/os/not-started.ts'
 import { withPipeFailures } from '../../../../base/os/shell-line.ts'
 import type { AttemptDirectories } from '../../../../peer/daemon/objects/attempt-directories.ts'
 import type { ProcessPlansInit } from '../../../../peer/daemon/objects/process-plans.ts'
 import type { HostedCommand } from '../../../../peer/process-protocol/command.ts'
-import { NotStarted } from '../../../../peer/process-protocol/host.ts'
 import { commandVersion } from '../../../../peer/processes/chain-plan.ts'
 import type { WorkerLaunch } from './workers.ts'
 

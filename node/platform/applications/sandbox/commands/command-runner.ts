@@ -9,13 +9,7 @@ import { filesOf } from '../../../../base/sqlite/object-state.ts'
 import { DamagedArchive } from '../../../../library/program/archived-files.ts'
 import { checkNodeVersion } from '../../../../library/program/named-node.ts'
 import { basicEnvironment, nameLoopback, ProgramProcess } from '../../../../library/program/process.ts'
-import type {
-  CommandControls,
-  CommandExit,
-  CommandPlan,
-  StreamSetting
-} from '../../../../peer/process-protocol/command.ts'
-import type { ApplicationSetting } from '../../../../peer/process-protocol/host.ts'
+import type { CommandExit, CommandRequest, RunningCommand } from '../../../../peer/process-protocol/command.ts'
 import type { IpcChannel } from '../../../../peer/process-protocol/ipc.ts'
 import { enterStablePaths } from '../../../../peer/process-protocol/stable-paths.ts'
 import { findOrphans } from '../../../../peer/runtime/marked-orphans.ts'
@@ -25,19 +19,7 @@ import { commandEnvironment } from '../application-commands.ts'
 import { removeStaleFiles } from '../stale-files.ts'
 import { linkVolumes } from '../volume-links.ts'
 import { AttachedProcess } from './attached-process.ts'
-import { type LoopbackListener, listenOnLoopback } from './loopback-listener.ts'
-
-export interface CommandRequest extends CommandPlan, ApplicationSetting {
-  /** If this is undefined, the command has no input, and its output goes to the log. */
-  streams?: StreamSetting | undefined
-}
-
-/** The daemon calls these methods by name. */
-export interface RunningCommand extends Partial<CommandControls> {
-  accept?: LoopbackListener['accept'] | undefined
-  wait(): Promise<CommandExit>
-  stop(graceMs: number, signal: NodeJS.Signals): Promise<{ isKilled: boolean }>
-}
+import { listenOnLoopback } from './loopback-listener.ts'
 
 /** @throws Error if the secrets or the program are missing */
 export async function startCommand(request: CommandRequest, daemon: IpcChannel): Promise<RunningCommand> {

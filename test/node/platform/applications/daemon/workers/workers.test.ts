@@ -1,8 +1,8 @@
 /** How the workers of an application are kept running (SPEC Y39). Their processes are fakes that exit when a test says so. */
 import assert from 'node:assert/strict'
 import { setTimeout as delay } from 'node:timers/promises'
+import { NotStarted } from '../../../../../../node/base/os/not-started.ts'
 import type { CommandExit, HostedCommand } from '../../../../../../node/peer/process-protocol/command.ts'
-import { NotStarted } from '../../../../../../node/peer/process-protocol/host.ts'
 import { findRestartDelay } from '../../../../../../node/platform/applications/daemon/workers/worker.ts'
 import {
   type Committed,

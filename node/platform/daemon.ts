@@ -1,0 +1,89 @@
+/** Attaches the platform to the daemon. Every peer starts here, so that there is only one kind of peer. */
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { option, step, upstart } from '../../src/remedy.ts'
+import { openTrust } from '../../src/trust/trust.ts'
+import { ofFile, unreadable } from '../base/os/system-errors.ts'
+import type { Configuration } from '../peer/config/settings.ts'
+import { type StartedPeer, startDaemon } from '../peer/daemon/daemon.ts'
+import type { AttachPlatform } from '../peer/daemon/platform.ts'
+import type { PeerOptions } from '../peer/daemon/resources.ts'
+import { AdoptionRequests } from './adoption/daemon/adoptions.ts'
+import type { ReturningService } from './adoption/daemon/returning-service.ts'
+import { Applications } from './applications/daemon/applications.ts'
+import { spareCodeOf } from './applications/daemon/spare-code.ts'
+import { publishPatches } from './hosts/daemon/patch-reports.ts'
+import { watchTurns } from './hosts/daemon/turn-watch.ts'
+import { RehearsalService } from './rehearsal/daemon/rehearsal-service.ts'
+import { StateGuard } from './rescue/state-guard.ts'
+import { Servers } from './servers/daemon/servers.ts'
+
+/** @throws Refusal */
+export const startPeer = (options: PeerOptions): Promise<StartedPeer> => startDaemon(options, attachPlatform)
+
+/** Starts a peer from a configuration that refers to the trust root by file name. @throws Refusal */
+export async function startConfigured(
+  configuration: Configuration,
+  options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks' | 'booting'>
+): Promise<StartedPeer> {
+  const name = `--root ${configuration.root}`
+  const rootBytes = await readFile(configuration.root).catch(
+    unreadable(name, [
+      option('repair', null, step('specify the root.json of the fleet')),
+      option('repair', 'for a new fleet', step('create a root file', upstart`root new --root PUBLICKEY --sign KEYFILE`))
+    ])
+  )
+  ofFile(name, () => openTrust(rootBytes))
+  return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
+}
+
+const attachPlatform: AttachPlatform = (below, site, objects) => {
+  const { options, host, upcalls, annex, settings, problems } = below
+  const spareCode = spareCodeOf(join(options.data, 'host'), host)
+  const applications = new Applications(below, { ...site, spareCode }, (object) => objects().serving(object))
+  const servers = new Servers(below)
+  const writersOf = (object: string) => applications.writersOf(object)
+  const stateGuard = new StateGuard({ ...below, objects, writersOf, unitOf: (object) => servers.unitOf(object) })
+  const returning = new Map<string, ReturningService>()
+  const stopTasks: (() => void)[] = []
+  let rehearsals: RehearsalService
+  let adoptions: AdoptionRequests
+  return {
+    supervision: { extension: applications.extension, stateGuard, spareCode, openServer: (init) => servers.open(init) },
+    applications,
+    returning,
+    get rescueMs() {
+      return stateGuard.stopMs
+    },
+    activityOf: (object) => stateGuard.watchOf(object).activity,
+    listFindings: () => rehearsals.details(),
+    onComposed: (listeners) => {
+      const composed = { ...below, objects: objects() }
+      rehearsals = new RehearsalService({ ...composed, writersOf, previous: site.previous }, () =>
+        annex.publishChanges()
+      )
+      upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
+      annex.addFields(() => rehearsals.space.poll())
+      annex.addFields(() => rehearsals.poll())
+      annex.addFields(() => rehearsals.pollPrograms())
+
+      adoptions = new AdoptionRequests({ ...composed, listeners, returning, data: options.data, log: options.log })
+      upcalls.on('settled', () => adoptions.onSettled())
+      settings.add(() => adoptions.problems())
+
+      problems.add(() => stateGuard.problems())
+      problems.add(() => servers.problems())
+      publishPatches({ ...composed, servers })
+    },
+    onStarted: () => stopTasks.push(watchTurns({ ...below, stateGuard }), stateGuard.start()),
+    onJoined: () => adoptions.start(),
+    onClosing: () => {
+      adoptions.close()
+      for (const stop of stopTasks) stop()
+    },
+    stop: (boundMs, closeObjects) => {
+      const stop = () => Promise.all([rehearsals.close(), applications.close(closeObjects())])
+      return applications.finishCommands(boundMs)?.then(stop) ?? stop()
+    }
+  }
+}
