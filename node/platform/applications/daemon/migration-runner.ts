@@ -16,7 +16,7 @@ import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import type { CommandExit, HostedCommand } from '../../../peer/process-protocol/command.ts'
 import { commandVersion } from '../../../peer/processes/chain-plan.ts'
-import { parkIn, SpareCode } from './spare-code.ts'
+import { parkIn, SpareCode } from '../spare-code.ts'
 
 type Requested = Extract<Effect, { type: 'migrate-once' }>
 type Ending = Pick<EventOf<'migrated'>, 'outcome' | 'reason'> & Pick<CommandExit, 'lacksCode'>

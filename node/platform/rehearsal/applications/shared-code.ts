@@ -3,7 +3,7 @@
  * time, so a state has the code while its version runs, and is parked otherwise.
  */
 import { decodeModule } from '../../../../src/upgrade/module-names.ts'
-import { SpareCode } from '../../applications/daemon/spare-code.ts'
+import { SpareCode } from '../../applications/spare-code.ts'
 import type { RehearsalPlan } from '../plan.ts'
 import type { CodeLender, Run } from '../stage.ts'
 import type { Inspector } from '../state/inspector.ts'

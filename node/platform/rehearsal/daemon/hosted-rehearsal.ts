@@ -11,7 +11,7 @@ import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import { compiledIn } from '../../../peer/processes/process-host.ts'
 import { sealsIn } from '../../../peer/processes/seal-store.ts'
-import { parkIn, SpareCode } from '../../applications/daemon/spare-code.ts'
+import { parkIn, SpareCode } from '../../applications/spare-code.ts'
 import type { Writers } from '../../rescue/state-watch.ts'
 import { findEarlierStarts, needsRepair } from './earlier-starts.ts'
 import {

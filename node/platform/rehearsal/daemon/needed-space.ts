@@ -4,7 +4,7 @@ import { errorMessage } from '../../../../src/error-codes.ts'
 import type { DriverFields } from '../../../../src/overlay/protocol/annex.ts'
 import type { RehearsalScope } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { freeBytes, packagesIn, sizeOf } from '../../../base/files/state-files.ts'
-import { SpareCode } from '../../applications/daemon/spare-code.ts'
+import { SpareCode } from '../../applications/spare-code.ts'
 
 const MIB = 1024 * 1024
 /** The disk space that a rehearsal leaves to the live service. */

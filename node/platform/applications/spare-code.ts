@@ -6,18 +6,18 @@
  */
 import { existsSync, lstatSync, mkdirSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
-import { unlessCode } from '../../../../src/error-codes.ts'
-import { makeDirectories, move } from '../../../base/files/directories.ts'
-import { removeTree } from '../../../base/files/removed-trees.ts'
-import { RECORD } from '../../../library/program/installation-record.ts'
-import type { ReusedCode } from '../../../peer/daemon/objects/extension.ts'
-import { LENT_CODE, PARKING, readSeal } from '../../../peer/process-protocol/code-seals.ts'
-import { within } from '../../../peer/process-protocol/deadlines.ts'
-import type { Host } from '../../../peer/process-protocol/host.ts'
-import { sealsIn, storeSeal } from '../../../peer/processes/seal-store.ts'
-import { MIGRATION_RECORD } from '../sandbox/application-record.ts'
+import { unlessCode } from '../../../src/error-codes.ts'
+import { makeDirectories, move } from '../../base/files/directories.ts'
+import { removeTree } from '../../base/files/removed-trees.ts'
+import { RECORD } from '../../library/program/installation-record.ts'
+import type { ReusedCode } from '../../peer/daemon/objects/extension.ts'
+import { LENT_CODE, PARKING, readSeal } from '../../peer/process-protocol/code-seals.ts'
+import { within } from '../../peer/process-protocol/deadlines.ts'
+import type { Host } from '../../peer/process-protocol/host.ts'
+import { sealsIn, storeSeal } from '../../peer/processes/seal-store.ts'
+import { MIGRATION_RECORD } from './sandbox/application-record.ts'
 
-const PARKING_MODULE = join(import.meta.dirname, `../sandbox/parked-state${extname(import.meta.filename)}`)
+const PARKING_MODULE = join(import.meta.dirname, `sandbox/parked-state${extname(import.meta.filename)}`)
 const PARKING_MS = 600_000
 /** The record of about 500 files has this size. */
 const LARGE_RECORD_BYTES = 48 * 1024
