@@ -33,8 +33,8 @@ export function censusError(
   let isRead = false
   for (let node = 0; node < machines.length; node += step) {
     const { up, peer, nowMs } = machines[node]!
-    isRead ||= (peer?.census?.reads ?? 0) > 0
-    const reading = up ? peer?.census?.read(entry, object, nowMs) : undefined
+    isRead ||= (peer?.queries.census?.reads ?? 0) > 0
+    const reading = up ? peer?.queries.census?.read(entry, object, nowMs) : undefined
     if (reading !== undefined) squares.push(((reading.reached - truth) / truth) ** 2)
   }
   if (truth === 0 || squares.length === 0) return undefined

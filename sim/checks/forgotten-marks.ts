@@ -54,13 +54,14 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
 
 /** Returns whether the component is allowed to postpone its work until its next scheduled run. */
 function mayWait(peer: Peer, component: ComponentName): boolean {
+  const { id, now, statements, census } = peer.queries
   const plannedAt = peer.plannedRuns[component]!
-  if (component !== 'rounds') return plannedAt - peer.now <= (DELAYS[component] ?? 0)
+  if (component !== 'rounds') return plannedAt - now <= (DELAYS[component] ?? 0)
   // If the objects are due or the peer is leaving, the `objects` component runs together with any other component. That run may
   // reschedule the next round.
-  if (peer.plannedRuns['objects']! <= peer.now || peer.statements.leaveOrders(peer.id).length > 0) return true
+  if (peer.plannedRuns['objects']! <= now || statements.leaveOrders(id).length > 0) return true
   // Census counts that become due after a round wait for the next round.
-  return peer.census.dueAt < plannedAt && plannedAt < Number.POSITIVE_INFINITY
+  return census.dueAt < plannedAt && plannedAt < Number.POSITIVE_INFINITY
 }
 
 /**
@@ -147,7 +148,7 @@ function replayed({ init, snapshot, calls }: Process, last: number, authority: A
   const peer = new Peer({ ...init }, authority, new Map(snapshot))
   for (const { make, what, effects } of calls.slice(0, last + 1))
     if (countOf(make(peer)) !== effects)
-      throw new Error(`${peer.id} behaved differently when the event ${what} was replayed`)
+      throw new Error(`${peer.queries.id} behaved differently when the event ${what} was replayed`)
   return peer
 }
 
@@ -159,7 +160,7 @@ function missedBy(replay: () => Peer): string[] {
     const peer = replay()
     // Postponed work of `retention` runs together with any other component, which would be blamed for it.
     if (component !== 'retention' && mayWait(peer, 'retention')) peer.recheck(['retention'])
-    const waitsMs = peer.plannedRuns[component]! - peer.now
+    const waitsMs = peer.plannedRuns[component]! - peer.queries.now
     const missed = mayWait(peer, component) ? [] : whatFollows(peer, [component])
     if (missed.length === 0) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
@@ -170,8 +171,10 @@ function missedBy(replay: () => Peer): string[] {
 /** Runs components again and describes what they do. */
 function whatFollows(peer: Peer, components: readonly ComponentName[]): string[] {
   const planned = peer.plannedRuns
-  const records = peer.versionVector
-  const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
+  const records = peer.queries.versionVector
+  const states = new Map(
+    [...peer.queries.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)])
+  )
   const firstVersions = firstVersionsOf(peer)
   const effects = peer.recheck(components)
   // An object without state picks the newest permitted version whenever it runs. By design, it does not wake up for each new
@@ -181,16 +184,16 @@ function whatFollows(peer: Peer, components: readonly ComponentName[]): string[]
   // `membership` picks a new random time for its next run whenever it runs.
   const isEarlier = (name: string): boolean => name !== 'membership' && peer.plannedRuns[name]! < planned[name]!
   if (components.some(isEarlier)) missed.push('run earlier')
-  if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0)
+  if (components.includes('rounds') && peer.queries.view.judged.takeChanged().length > 0)
     missed.push('report changes to the peers that it evaluates')
-  if (components.includes('announcer') && shown(records) !== shown(peer.versionVector))
+  if (components.includes('announcer') && shown(records) !== shown(peer.queries.versionVector))
     missed.push('publish a different status')
   return missed
 }
 
 /** Returns the version that each object without state is about to install, or 0 for an object that has state. */
 const firstVersionsOf = (peer: Peer): number[] =>
-  [...peer.objects.values()].map(({ state }) => (state.current === null ? targetOf(state.phase) : 0))
+  [...peer.queries.objects.values()].map(({ state }) => (state.current === null ? targetOf(state.phase) : 0))
 
 /** Serialises the published status of objects. Numbers in reasons are removed, because they are allowed to be stale. */
 const shown = (objects: VersionVector): string =>

@@ -42,14 +42,14 @@ export function measureOverlay(machines: readonly Machine[], indexOf: (peer: str
   // Copy the neighbours of the running peers into arrays, because the peer objects are rarely in the CPU cache.
   const neighbours: number[][] = machines.map(() => [])
   for (const { index, peer } of up)
-    for (const neighbour of peer?.neighbours?.all() ?? []) neighbours[index]!.push(indexOf(neighbour) ?? -1)
+    for (const neighbour of peer?.queries.neighbours?.all() ?? []) neighbours[index]!.push(indexOf(neighbour) ?? -1)
   let oneSided = 0
   for (const { index, peer } of up) {
     for (const other of neighbours[index]!) {
       if (neighbours[other]?.includes(index) !== true) oneSided += 1
       else parents[rootOf(index)] = rootOf(other)
     }
-    for (const contact of peer?.membership?.passive.peers() ?? []) {
+    for (const contact of peer?.queries.membership?.passive.peers() ?? []) {
       const other = indexOf(contact)
       if (other !== undefined) known[other]! += 1
     }

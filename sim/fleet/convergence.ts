@@ -276,7 +276,7 @@ export class Convergence {
     const isLeaver = this.#leavers.has(machine.index)
     // The peer has left, but it lost power between its final write and its exit, and was then restarted.
     if (isLeaver && machine.durable.has('left')) return undefined
-    if (isLeaver) return `has not left: ${machine.peer?.leaving ?? 'it has not received the command to leave'}`
+    if (isLeaver) return `has not left: ${machine.peer?.queries.leaving ?? 'it has not received the command to leave'}`
     const root = world.roots.at(-1)!
     if (root.version > 1 && !machine.durable.has(rootKey(root))) return `does not know root ${root.version}`
     const objects = Object.entries(machine.objects)
@@ -395,7 +395,7 @@ export class Convergence {
   /** Checks that the overlay of an idle fleet is connected and that all neighbour relations are mutual (M21). */
   checkShape({ components, oneSided }: Shape): void {
     const { machines, checkers } = this.#fleet
-    if (!this.#wasIdle || machines[0]!.peer?.neighbours === undefined) return
+    if (!this.#wasIdle || machines[0]!.peer?.queries.neighbours === undefined) return
     if (components === 1 && oneSided === 0) return
     const text = `the neighbours of an idle fleet form ${components} connected components, and ${oneSided} neighbour relations are one-sided`
     checkers.violation('M21', machines[0]!, text)

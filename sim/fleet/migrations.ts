@@ -101,7 +101,7 @@ export class Migrations {
     const { machines } = this.#fleet
     const up = machines.filter((one) => one.up)
     const hosts = up.filter(({ init }) => this.#routine === undefined || selectsPeer(this.#routine, init))
-    const staying = hosts.filter(({ peer }) => peer!.leaving === undefined)
+    const staying = hosts.filter(({ peer }) => peer!.queries.leaving === undefined)
     const preferred = [machines[node ?? -1], previous].find((one) => one !== undefined && staying.includes(one))
     return preferred ?? this.#random.pick(staying.length > 0 ? staying : up)
   }
@@ -142,7 +142,7 @@ export class Migrations {
     if (up.length === 0 || !this.isAttended) return
     this.#offerAgain(up)
     const machine = this.#random.pick(up)
-    const ledger = machine.peer!.runs
+    const ledger = machine.peer!.queries.runs
     if (ledger === undefined || !this.#resend(machine)) return
     for (const run of ledger.open) if (ledger.stateOf(run) === 'running') this.#stopIfHanging(machine, run)
     const targets = new Set(up.flatMap(({ objects }) => Object.values(objects).map(({ target }) => target)))
@@ -169,7 +169,7 @@ export class Migrations {
 
   #isDropped(hash: string): boolean {
     const holders = this.#fleet.machines.filter(({ up, durable }) => up && durable.has(`directive/${hash}`))
-    return holders.some(({ peer }) => peer!.directivesInForce?.every((one) => one.hash !== hash))
+    return holders.some(({ peer }) => peer!.queries.directivesInForce?.every((one) => one.hash !== hash))
   }
 
   /** Sends a dropped directive to any peer, as somebody might who finds its file (T20). */
@@ -193,7 +193,8 @@ export class Migrations {
   #isUnknown(ledger: RunLedger, run: Run): boolean {
     const state = ledger.stateOf(run)
     const host = this.#fleet.machines[indexOfPeer(run.peer)]!
-    const isDeaf = run.sequence > 0 && host.peer?.runs?.runsOf(run.entry.hash).some(({ id }) => id === run.id) !== true
+    const isDeaf =
+      run.sequence > 0 && host.peer?.queries.runs?.runsOf(run.entry.hash).some(({ id }) => id === run.id) !== true
     const isLapsed = [...this.#directives].some(
       ([hash, { root }]) => runIdOf({ hash }) === run.id && root < this.#fleet.world.roots.length
     )
@@ -210,7 +211,7 @@ export class Migrations {
 
   #lacksHandOver({ id, peer }: Run): boolean {
     const { machines } = this.#fleet
-    const handOvers = machines[indexOfPeer(peer)]!.peer?.annexOf?.(peer).runs?.handOvers ?? []
+    const handOvers = machines[indexOfPeer(peer)]!.peer?.queries.annexOf?.(peer).runs?.handOvers ?? []
     return handOvers.some(({ run, from }) => run === id && !machines[indexOfPeer(from)]!.up)
   }
 

@@ -368,7 +368,7 @@ export class WarmStart {
 }
 
 const sightingOf = ({ id, peer, signed }: Machine): Sighting | undefined =>
-  signed && { signed, annex: peer?.view.annexes?.get(id) }
+  signed && { signed, annex: peer?.queries.view.annexes?.get(id) }
 
 function deltaOf(sightings: readonly Sighting[]): Message {
   const records = sightings.map(({ signed }) => signed.bytes)

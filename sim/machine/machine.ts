@@ -194,7 +194,7 @@ export class Machine implements ObservedMachine, HostContext {
     }
     this.#context.checkers.onStep(this, event, effects)
     if (effects.length === 0) return effects
-    const objects = this.peer?.versionVector ?? this.record?.objects ?? NO_OBJECTS
+    const objects = this.peer?.queries.versionVector ?? this.record?.objects ?? NO_OBJECTS
     if (objects !== this.#shown) {
       this.#shown = objects
       this.#context.onShown(this.index, objects)
@@ -574,28 +574,28 @@ export class Machine implements ObservedMachine, HostContext {
   }
   /** The status that the peer publishes for its objects, signed or not. For a machine that is down, this is the last known status. */
   get objects(): VersionVector {
-    return this.peer?.versionVector ?? this.#shown
+    return this.peer?.queries.versionVector ?? this.#shown
   }
   /** Whether the wait of an object has an end time. For a machine that is down, this is the last known state. */
   isWaitTimed(object: string): boolean {
     if (this.peer === undefined) return this.#timedAtStop?.includes(object) === true
-    return this.peer.objects?.get(object)?.decision.isWaitTimed === true
+    return this.peer.queries.objects?.get(object)?.decision.isWaitTimed === true
   }
   /** The newest version that the peer knows. For a machine that is down, it is taken from the peer's last record. */
   get knownVersion(): number {
-    return (this.peer?.log ?? this.record)?.head.version ?? 0
+    return (this.peer?.queries.log ?? this.record)?.head.version ?? 0
   }
   get durable(): ReadonlyMap<string, unknown> {
     return this.#draft ?? this.disk
   }
   get viewSize(): number {
-    return this.peer?.view.size ?? 0
+    return this.peer?.queries.view.size ?? 0
   }
   get viewLimit(): number {
     return this.init.limits?.view ?? DEFAULT_LIMITS.view
   }
   get contacts(): number {
-    return this.peer?.membership?.passive.size ?? 0
+    return this.peer?.queries.membership?.passive.size ?? 0
   }
   get contactLimit(): number {
     return this.init.limits?.passive ?? DEFAULT_LIMITS.passive
@@ -606,10 +606,10 @@ export class Machine implements ObservedMachine, HostContext {
   }
   /** The wall-clock time according to the peer. */
   get clockMs(): number {
-    return this.peer?.timeAt?.(this.nowMs) ?? this.nowMs + (this.#context.authority.epochMs ?? 0)
+    return this.peer?.queries.timeAt?.(this.nowMs) ?? this.nowMs + (this.#context.authority.epochMs ?? 0)
   }
   *known(): Iterable<PeerRecord> {
-    for (const { record } of this.peer?.view.all?.() ?? []) yield record
+    for (const { record } of this.peer?.queries.view.all?.() ?? []) yield record
   }
 
   // ---- the host's context

@@ -14,11 +14,16 @@ import type { Entry } from '../../src/upgrade/manifest.ts'
 
 export interface SimulatedPeer {
   step(event: Event, now: number): Effect[]
-  timeAt?(now: number): number
   stepAll?(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[]
   sign?(): void
   fillView?: View['fill']
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
+  readonly queries: SimulatedQueries
+}
+
+/** The part of `PeerQueries` that the simulator reads. */
+export interface SimulatedQueries {
+  timeAt?(now: number): number
   readonly view: {
     readonly size: number
     all?(): Iterable<{ readonly record: PeerRecord }>

@@ -143,7 +143,7 @@ export class ToyHosts {
   /** Like the real command, it goes ahead as soon as its peer reports the turn, whatever entitles the peer to that turn. */
   #beginIfGranted(machine: Machine, command: Command): void {
     const { id, purpose, isForced } = command.request
-    if (command.isWorking || !(isForced || (machine.peer as Peer | undefined)?.turn?.held?.id === id)) return
+    if (command.isWorking || !(isForced || (machine.peer as Peer | undefined)?.queries.turn?.held?.id === id)) return
     command.isWorking = true
     command.untilMs = this.#fleet.kernel.now + command.workMs
     this.#cluster.take(machine.index, 'work', purpose, isForced)
@@ -153,7 +153,7 @@ export class ToyHosts {
     const { now } = this.#fleet.kernel
     const node = machine.index
     const { id, purpose, isForced } = command.request
-    const turn = (machine.peer as Peer | undefined)?.turn
+    const turn = (machine.peer as Peer | undefined)?.queries.turn
     this.#beginIfGranted(machine, command)
     if (now < command.untilMs && turn?.refused?.id !== id) return
     if (command.isWorking && purpose === 'backup') {

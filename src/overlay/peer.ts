@@ -1,59 +1,38 @@
 /**
  * One peer of a fleet, as a state machine without I/O (SPEC O1). `step` passes an event to the component that handles it, runs
  * every component that is woken by the resulting changes, and returns the effects in order. The daemon and the simulator both
- * drive this class, so simulations test the production code.
+ * drive this class, so simulations test the production code. They read its state through `queries`.
  *
  * Code that runs for every event avoids array destructuring and `for … of` where that is easy. Both allocate objects until V8 has
  * fully optimized the function, which slows down the simulation of large fleets.
  */
 
 import { Refusal } from '../errors.ts'
-import { formatCommand, upstart } from '../remedy.ts'
 import type { SmallMap } from '../small-map.ts'
-import type { Directive } from '../statements/statement.ts'
-import type { StatementSet } from '../statements/statement-set.ts'
-import type { UpgradeLog } from '../upgrade/log.ts'
-import type { Entry } from '../upgrade/manifest.ts'
-import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
-import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { BundleTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
-import type { Census } from './gossip/census.ts'
 import type { Gossip } from './gossip/gossip-components.ts'
 import type { Ingested } from './gossip/ingest.ts'
-import type { PeerHistory } from './gossip/peer-history.ts'
-import type { Roots } from './gossip/roots.ts'
 import type { Sighting } from './gossip/sighting.ts'
-import type { View } from './gossip/view.ts'
 import { isAlarming } from './gossip/watched-upgrades.ts'
 import type { Membership } from './membership/membership.ts'
-import type { Neighbours } from './membership/neighbours.ts'
-import type { Admission } from './protocol/admission.ts'
+import { PeerQueries } from './peer-queries.ts'
 import { type AnnexFields, changedFields, type DriverFields, NO_FIELDS } from './protocol/annex.ts'
 import type { Authority, Effect, Event, EventOf, Topic } from './protocol/events.ts'
 import type { ObjectState } from './protocol/lifecycle.ts'
 import type { Message, MessageOf } from './protocol/messages.ts'
 import { MAX_DELTA_ENTRIES } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
-import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
-import { hasLeft, isWrittenOff, type PeerRecord, type VersionVector } from './protocol/record.ts'
+import type { PeerInit } from './protocol/peer-defaults.ts'
+import { hasLeft, type PeerRecord } from './protocol/record.ts'
 import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
-import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
-import type { RunLedger } from './rollout/applications/run-ledger.ts'
-import type { SmokeGate } from './rollout/applications/smoke-gate.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
-import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
-import type { Adoption } from './rollout/objects/adoptions.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { DeletedFiles } from './rollout/outages/deleted-files.ts'
-import type { OutageRecord } from './rollout/outages/outage-record.ts'
-import type { PermitState } from './rollout/permits/permits.ts'
-import type { Releases, ShownHalt } from './rollout/releases.ts'
+import type { Releases } from './rollout/releases.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
-import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
-import type { Standings } from './rollout/standing/standings.ts'
-import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
+import { acceptSubmission } from './submissions.ts'
 
 type ObjectEvent = EventOf<
   | 'wanted'
@@ -81,7 +60,7 @@ export class Peer {
   readonly #gossip: Gossip
   readonly #reconciler: Reconciler
   /** This is a shortcut too, because half of all events concern pieces. */
-  readonly pieces: BundleTransfer
+  readonly #pieces: BundleTransfer
   /** The stored states of objects that are not hosted yet. */
   readonly #states: SmallMap<string, ObjectState>
   /** The time of the pending `wake` event, or undefined if there is none. */
@@ -94,288 +73,19 @@ export class Peer {
     this.#components = new Components(init, authority, snapshot)
     this.#context = this.#components.context
     this.#gossip = this.#components.gossip
-    this.pieces = this.#components.retention.pieces
+    this.#pieces = this.#components.retention.pieces
     this.#reconciler = new Reconciler(this.#components)
     this.#states = keptObjects(snapshot)
     this.#restore(snapshot)
   }
 
-  get #host(): ObjectHost {
-    return this.#components.host
-  }
-  get #releases(): Releases {
-    return this.#components.host.releases
-  }
-
-  get id(): string {
-    return this.#context.self
-  }
-  get labels(): Readonly<Record<string, string>> {
-    return this.#context.labels
-  }
-  get log(): UpgradeLog {
-    return this.#context.log
-  }
-  get roots(): Roots {
-    return this.#gossip.roots
-  }
-  get statements(): StatementSet {
-    return this.#context.statements
-  }
-  get acceptances(): readonly Acceptance[] {
-    return this.#host.acceptances?.all ?? []
-  }
-  get directives(): readonly Directive[] {
-    return this.#host.directives?.all ?? []
-  }
-  /** The stored directives that have not been dropped (T20). */
-  get directivesInForce(): readonly Directive[] {
-    return this.#host.directives?.inForce ?? []
-  }
-  /** What this peer knows about the runs of `migrateOnce`, or undefined if its driver cannot run that command. */
-  get runs(): RunLedger | undefined {
-    return this.#releases.runs?.ledger
-  }
-  get standings(): Standings {
-    return this.#releases.standings
-  }
-  get smokeGate(): SmokeGate {
-    return this.#releases.smokeGate
-  }
-  /** Whether a later release has corrected one that it could not replace (L46). */
-  isCorrected(object: string, version: number): boolean {
-    return this.#releases.isCorrected(object, version)
-  }
-  /** Whether a host has served a version of an application, even if that version is old or has been replaced (B13). */
-  wasServed(object: string, version: number): boolean {
-    return this.#releases.releaseMemory?.ledger.wasEverServed(object, version) === true
-  }
-  /** @param entry the hash of the version's entry */
-  isTakenBack(object: string, entry: string): boolean {
-    return this.#releases.isTakenBack(object, entry)
-  }
-  /** The objects that an operator has removed. Each change creates a new set. */
-  get removed(): ReadonlySet<string> {
-    return this.#context.removed
-  }
-  /** Whether an operator has removed an object from the fleet or from this peer. */
-  isRemovedHere(object: string): boolean {
-    return this.removed.has(object) || this.#context.takenOff.has(object)
-  }
-  get view(): View {
-    return this.#gossip.view
-  }
-  get membership(): Membership {
-    return this.#components.membership
-  }
-  get admission(): Admission {
-    return this.#context.admission
-  }
-  get census(): Census {
-    return this.#gossip.census
-  }
-  get history(): PeerHistory {
-    return this.#gossip.history
-  }
-  get objects(): ReadonlyMap<string, HostedObject> {
-    return this.#components.objects.byName
-  }
-  get limits(): PeerLimits {
-    return this.#context.limits
-  }
-  /** Whether this peer left the fleet in an earlier run. It stays inactive until a `boot` event makes it rejoin. */
-  get isAway(): boolean {
-    return this.#host.departure.isAway
-  }
-  /** The progress of the departure if this peer has been told to leave the fleet, and undefined otherwise. */
-  get leaving(): string | undefined {
-    const { departure } = this.#host
-    if (departure.isAway) return `it has left the fleet; to rejoin, run "${formatCommand(upstart`return`)}" on its host`
-    return departure.isRequested ? (this.#components.obstacleToLeaving() ?? 'sends its last record') : undefined
-  }
-  get neighbours(): Neighbours {
-    return this.#components.membership.neighbours
-  }
-  /** Returns the addresses at which to dial a peer: first its direct addresses, then those through its relays. */
-  dialAddresses(peer: string): readonly string[] {
-    return this.membership.book.dialAddresses(peer)
-  }
-  /** The bundles that this peer does not delete to make room for others. */
-  get protectedBundles(): ReadonlySet<string> {
-    return this.#components.retention.listProtected()
-  }
-  /** The state of the permit, for status output and invariant checks. */
-  get permit(): Readonly<PermitState> {
-    return this.#host.permit.state
-  }
-  get outage(): OutageRecord | undefined {
-    return this.#host.outage.record
-  }
-  /** The state of this peer's turn, or undefined if none has been requested. */
-  get turn(): LocalTurnState | undefined {
-    return this.#components.objects.turns?.local
-  }
-  /** The restart orders whose work has not started. */
-  get waitingOrders(): readonly OrderMark[] {
-    return this.#components.objects.turns?.orders ?? []
-  }
-  /** The locks that local programs hold to delay upgrades. */
-  get locks(): readonly Lock[] {
-    return this.#host.conditions.locks(this.now)
-  }
-  /** This peer's version vector, as its next record will show it. */
-  get versionVector(): VersionVector {
-    return this.#gossip.ownRecord.versionVector
-  }
-  /** The classes that start with the data of an existing service on this host, by name. */
-  get adoptions(): ReadonlyMap<string, Adoption> {
-    return this.#host.adopted.all
-  }
-  get addresses(): readonly string[] {
-    return this.#context.addresses
-  }
-  get now(): number {
-    return this.#context.time
-  }
-  /** Converts a monotonic time to Unix milliseconds (S27). */
-  timeAt(now: number): number {
-    return this.#context.timeAt(now)
-  }
-  /**
-   * Whether a peer no longer counts as part of the fleet. That is the case if it has left, or if it is not connected and
-   * an operator has declared it gone.
-   */
-  isGone(record: PeerRecord): boolean {
-    return hasLeft(record) || (isWrittenOff(record, this.statements) && !this.neighbours.isConnected(record.peer))
-  }
-  /** Returns the records of all known peers. Pending changes to this peer's record are signed first. */
-  records(): PeerRecord[] {
-    this.#gossip.ownRecord.seal()
-    return this.view.all().map(({ record }) => record)
-  }
-  /** Like `records`, but with the hosts that this peer only remembers (O31). The result is for operators, and is no sign of life. */
-  knownRecords(): PeerRecord[] {
-    return this.#releases.listKnownRecords()
-  }
-  /** Whether this peer knows a host only from earlier, so that its view has no record of it. */
-  isRemembered(peer: string): boolean {
-    return this.view.get(peer) === undefined && this.#gossip.hosts?.get(peer) !== undefined
-  }
-  /** Like `annexOf`, but also for a remembered host. */
-  lastAnnexOf(peer: string): AnnexFields {
-    return this.isRemembered(peer) ? (this.#gossip.hosts!.get(peer)!.annex?.annex ?? NO_FIELDS) : this.annexOf(peer)
-  }
-  /** Returns the time of a known peer's last sign of life, in Unix milliseconds. */
-  lastSeenAt(peer: string): number {
-    return this.#gossip.hosts?.lastSeenAt(peer) ?? this.view.lastSeenTime(peer)
-  }
-  /** A clause that describes what is wrong with this peer's clock, or undefined if no problem is known. */
-  get clockProblem(): string | undefined {
-    return this.#gossip.clock.problem(this.now, 2)
-  }
-  get ignoresHostClock(): boolean {
-    return this.#gossip.clock.ignoresHostClock
-  }
-  /** Returns a peer's annex. For this peer, it includes changes that have not been signed yet. */
-  annexOf(peer: string): AnnexFields {
-    return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
-  }
-  /** Returns why the rollout of a version is halted, or undefined if no peer is held back. */
-  haltOf(
-    one: LineageVersion,
-    object: string,
-    isAbsent = (peer: string): boolean => this.neighbours.isUnreachable(peer)
-  ): ShownHalt | undefined {
-    return this.#releases.findShownHalt(object, one, isAbsent)
-  }
-  /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
-  get duplicates(): readonly string[] | undefined {
-    return this.#context.duplicates
-  }
-
-  /** Returns the newest roster of this peer's group, or an empty list. Objects compute majorities from it, so it is never guessed. */
-  members(): { peer: string; self: boolean; reachable: boolean }[] {
-    const roster = this.statements.currentRoster(this.#context.group)
-    return (roster?.members ?? []).map((peer) => {
-      const self = peer === this.id
-      return { peer, self, reachable: self || this.neighbours.isConnected(peer) }
-    })
-  }
-
-  /** Resolves a caller's class and version, using the upgrade log or the branch of a fork that a local object runs. */
-  resolve(className: string, version: number): Resolved | undefined {
-    return resolveClass(this.log, this.objects.values(), className, version)
-  }
-
-  /** Returns the schema that contains the version that an object runs or is upgrading to, even on another branch of a fork. */
-  schemaFor(object: string, version: number): Schema {
-    const current = this.objects.get(object)?.state.current
-    return current?.version === version ? this.log.schemaOf(current.entry) : this.log.schema
-  }
-
-  /** Validates a broadcast before it is forwarded (O6). */
-  judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
-    return this.#gossip.ingest.judge(topic, bytes)
-  }
-
-  /** Checks whether an operator may inject this entry. The check needs no bundle and has no side effects. */
-  checkEntry(bytes: Uint8Array): Entry | Refusal {
-    return checkSubmittedEntry(this.#components, bytes)
-  }
-
+  /** Handles one event, and returns the effects that the driver must perform, in order. */
   step(event: Event, now: number): Effect[] {
-    this.#context.time = Math.max(this.now, now)
+    this.#context.time = Math.max(this.#now, now)
     this.#handle(event)
     this.#settle()
     return this.#context.outbox.drain()
   }
-
-  /** Handles several events, and the changes that `prepare` makes, as a single step. It is used for warm starts (`warm-start.ts`). */
-  stepAll(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[] {
-    this.#context.time = Math.max(this.now, now)
-    for (const event of events) this.#handle(event)
-    prepare?.(this.#components)
-    this.#settle()
-    return this.#context.outbox.drain()
-  }
-
-  /** Runs components although no change was reported. Any resulting effect reveals a change that went unreported (SPEC M76). */
-  recheck(components: readonly ComponentName[]): Effect[] {
-    this.#components.retention.recheck()
-    this.#host.permit.recheck()
-    this.#settle(components)
-    return this.#context.outbox.drain()
-  }
-
-  /** The time at which each component will next run if nothing wakes it, or Infinity if nothing is scheduled. */
-  get plannedRuns(): Readonly<Record<string, number>> {
-    return this.#reconciler.plannedRuns
-  }
-
-  /** Records that this process has stopped its objects permanently, in favour of another process with the same identity (SPEC I8). */
-  withdraw(reason: string, duplicates: readonly string[]): void {
-    this.#context.annex = changedFields(this.#context.annex, { duplicates })
-    for (const peer of this.neighbours.connected) this.#onDisconnected(peer)
-    for (const object of this.objects.values()) object.suspend(reason)
-  }
-
-  /** Completes a warm start (`View.fill`). Only the neighbours are remembered, because the strangers would cost too much memory. */
-  fillView(neighbours: readonly Sighting[], strangers: readonly Sighting[], seenAt: number): void {
-    this.view.fill(neighbours, strangers, seenAt)
-    for (const { signed } of neighbours) this.#gossip.hosts?.onHeard(signed.record.peer)
-  }
-
-  /** Signs the pending changes to this peer's record, as if another peer had requested it. */
-  sign(): void {
-    this.#gossip.ownRecord.seal()
-  }
-
-  /** Signs an annex for a driver that cannot store the last step, and so must not send a record (SPEC D40). */
-  signAnnex(fields: AnnexFields): Uint8Array | undefined {
-    return this.#gossip.ownRecord.sealAnnexAlone(changedFields(NO_FIELDS, fields))
-  }
-
-  // ---- events
 
   #handle(event: Event): void {
     switch (event.type) {
@@ -387,14 +97,14 @@ export class Peer {
       case 'message':
         return this.#onMessage(event)
       case 'receiving':
-        return this.pieces.onReceiving(event.peer, this.now, event.begun)
+        return this.#pieces.onReceiving(event.peer, this.#now, event.begun)
       case 'connected':
       case 'disconnected':
       case 'connect-failed':
       case 'unreached':
         return this.#onConnectionEvent(event)
       case 'found':
-        return this.membership.onFound(event, this.now)
+        return this.#membership.onFound(event, this.#now)
       case 'published':
         return this.#onPublished(event)
       case 'inject':
@@ -402,7 +112,7 @@ export class Peer {
       case 'head-seen':
         return this.#onHeadSeen(event)
       case 'called':
-        return this.census.onCall(event.object, event.version)
+        return this.#gossip.census.onCall(event.object, event.version)
       case 'piece-sent':
       case 'piece-stored':
       case 'pieces-reused':
@@ -444,37 +154,111 @@ export class Peer {
         return this.#onOwnChange(event)
       default:
         // The type of the parameter keeps this switch exhaustive.
-        return this.#host.conditions.on(event, this.now)
+        return this.#host.conditions.on(event, this.#now)
     }
   }
+
+  /** Runs the components that the event has woken. */
+  #settle(woken?: readonly ComponentName[]): void {
+    // The content of the disk is unknown until `boot`, but a `clock` event can arrive earlier.
+    if (!this.#hasBooted) return
+    if (!this.#context.changes.isEmpty && this.#knownLog !== this.#context.log.size) this.#onLogChange()
+    this.#wake(this.#reconciler.run(this.#now, woken))
+  }
+
+  #wake(at: number): void {
+    const next = Math.max(at, this.#now + 1)
+    if (next === this.#wakeAt || !Number.isFinite(next)) return
+    this.#wakeAt = next
+    this.#context.outbox.send({ type: 'wake', at: next })
+  }
+
+  // ---- other calls from the driver
+
+  /** The read-only side of this peer. It is created on each access, so that a million simulated peers need no memory for it. */
+  get queries(): PeerQueries {
+    return new PeerQueries(this.#components)
+  }
+
+  /** Validates a broadcast before it is forwarded (O6). */
+  judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
+    return this.#gossip.ingest.judge(topic, bytes)
+  }
+
+  /** Handles several events, and the changes that `prepare` makes, as a single step. It is used for warm starts (`warm-start.ts`). */
+  stepAll(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[] {
+    this.#context.time = Math.max(this.#now, now)
+    for (const event of events) this.#handle(event)
+    prepare?.(this.#components)
+    this.#settle()
+    return this.#context.outbox.drain()
+  }
+
+  /** Runs components although no change was reported. Any resulting effect reveals a change that went unreported (SPEC M76). */
+  recheck(components: readonly ComponentName[]): Effect[] {
+    this.#components.retention.recheck()
+    this.#host.permit.recheck()
+    this.#settle(components)
+    return this.#context.outbox.drain()
+  }
+
+  /** The time at which each component will next run if nothing wakes it, or Infinity if nothing is scheduled. */
+  get plannedRuns(): Readonly<Record<string, number>> {
+    return this.#reconciler.plannedRuns
+  }
+
+  /** Records that this process has stopped its objects permanently, in favour of another process with the same identity (SPEC I8). */
+  withdraw(reason: string, duplicates: readonly string[]): void {
+    this.#context.annex = changedFields(this.#context.annex, { duplicates })
+    for (const peer of this.#membership.neighbours.connected) this.#onDisconnected(peer)
+    for (const object of this.#objects.values()) object.suspend(reason)
+  }
+
+  /** Completes a warm start (`View.fill`). Only the neighbours are remembered, because the strangers would cost too much memory. */
+  fillView(neighbours: readonly Sighting[], strangers: readonly Sighting[], seenAt: number): void {
+    this.#gossip.view.fill(neighbours, strangers, seenAt)
+    for (const { signed } of neighbours) this.#gossip.hosts?.onHeard(signed.record.peer)
+  }
+
+  /** Signs the pending changes to this peer's record, as if another peer had requested it. */
+  sign(): void {
+    this.#gossip.ownRecord.seal()
+  }
+
+  /** Signs an annex for a driver that cannot store the last step, and so must not send a record (SPEC D40). */
+  signAnnex(fields: AnnexFields): Uint8Array | undefined {
+    return this.#gossip.ownRecord.sealAnnexAlone(changedFields(NO_FIELDS, fields))
+  }
+
+  // ---- events
 
   #onConnectionEvent({ type, peer }: EventOf<ConnectionEvent>): void {
     if (type === 'connected') this.#onConnected(peer)
     else if (type === 'disconnected') this.#onDisconnected(peer)
-    else if (type === 'connect-failed') this.membership.onConnectFailed(peer, this.now)
-    else this.membership.onUnreached(peer, this.now)
+    else if (type === 'connect-failed') this.#membership.onConnectFailed(peer, this.#now)
+    else this.#membership.onUnreached(peer, this.#now)
   }
 
   #onObjectEvent(event: ObjectEvent): void {
     // No component waits for the removal of old directories.
     if (event.type === 'done' && event.command === 'clean' && event.ok) return
     this.#context.report('objectEvent')
-    const object = this.objects.get(event.object)
+    const object = this.#objects.get(event.object)
     switch (event.type) {
       case 'wanted':
         return object?.futureSos.want(event.version)
       case 'done':
-        if (event.command === 'end') return this.#components.objects.removals?.onDone(event, this.now)
-        if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.now)
-        return object?.onDone(event, this.now)
+        if (event.command === 'end') return this.#components.objects.removals?.onDone(event, this.#now)
+        if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.#now)
+        return object?.onDone(event, this.#now)
       case 'measured':
-        return object?.onMeasured(event, this.now)
+        return object?.onMeasured(event, this.#now)
       case 'route-words':
         return object?.traffic?.onRouteWords(event)
       case 'died':
-        return object?.onDied(event, this.now)
+        return object?.onDied(event, this.#now)
       case 'repaired':
-        return object?.onRepaired(this.now)
+        return object?.onRepaired(this.#now)
       case 'workers': {
         const changed = object && withWorkerCrashes(object.state, event, this.#releases)
         return changed && object.persistState(changed)
@@ -487,11 +271,11 @@ export class Peer {
         return object?.futureSos.onQuarantined(event.version, event.reason)
       case 'readiness':
         if (event.hang !== undefined) this.#components.objects.openTurns()
-        return object?.server?.onReadiness(event, this.now)
+        return object?.server?.onReadiness(event, this.#now)
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)
       case 'smoke-tested':
-        return object && this.#releases.onSmokeTested(object, event, this.now)
+        return object && this.#releases.onSmokeTested(object, event, this.#now)
       default:
         event satisfies never
     }
@@ -501,7 +285,7 @@ export class Peer {
     if (event.type === 'attributed') return this.#releases.onAttributed(event)
     if (event.type === 'clock') return this.#onClock(event)
     this.#context.report('objectEvent')
-    if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
+    if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.#now)
     else if (event.type === 'migrated') this.#releases.runs?.onEnded(event)
     else if (event.type === 'corrected') this.#releases.releaseMemory?.onCorrected(event)
     else if (event.type === 'adopt') this.#onAdopt(event)
@@ -510,14 +294,14 @@ export class Peer {
 
   #onStopping(): void {
     this.#releases.runs?.onStopping()
-    this.#gossip.hosts?.flush(this.now)
+    this.#gossip.hosts?.flush(this.#now)
   }
 
   #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'pass-offline' | 'deleted-files'>): void {
     this.#context.report('objectEvent')
     const turns = this.#components.objects.openTurns()
     if (event.type === 'turn') turns.onLocalRequest(event.request)
-    else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.now)
+    else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.#now)
     else if (event.type === 'pass-offline') turns.onPassOffline(event)
     else if (this.#components.objects.removals?.isOver(event.object) !== true) {
       this.#host.deletedFiles ??= new DeletedFiles()
@@ -533,7 +317,7 @@ export class Peer {
   #onOwnChange(event: EventOf<'ticket' | 'labels' | 'addresses' | 'annex'>): void {
     switch (event.type) {
       case 'ticket':
-        return this.admission.renew(event.ticket)
+        return this.#context.admission.renew(event.ticket)
       case 'labels':
         return this.#onLabels(event)
       case 'addresses':
@@ -550,7 +334,7 @@ export class Peer {
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {
-    this.#host.adopted.on(event, this.objects.get(event.name), this.isRemovedHere(event.name))
+    this.#host.adopted.on(event, this.#objects.get(event.name), this.queries.isRemovedHere(event.name))
   }
 
   #onBundleEvent(
@@ -558,13 +342,13 @@ export class Peer {
   ): void {
     switch (event.type) {
       case 'piece-sent':
-        return this.pieces.onSent(event, this.now)
+        return this.#pieces.onSent(event, this.#now)
       case 'piece-stored':
         return this.#onPieceStored(event)
       case 'pieces-reused':
-        return this.pieces.onReused(event)
+        return this.#pieces.onReused(event)
       case 'piece-lost':
-        return this.pieces.onLost(event.bundle, event.index)
+        return this.#pieces.onLost(event.bundle, event.index)
       case 'unpacked':
         return this.#onUnpacked(event)
       case 'make-room':
@@ -573,7 +357,7 @@ export class Peer {
   }
 
   #onPieceStored(event: EventOf<'piece-stored'>): void {
-    const faultySender = this.pieces.onStored(event, this.now)
+    const faultySender = this.#pieces.onStored(event, this.#now)
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     if (faultySender !== undefined)
       this.#context.outbox.blame(
@@ -588,36 +372,36 @@ export class Peer {
   }
 
   #onClock(event: EventOf<'clock'>): void {
-    this.#host.conditions.on(event, this.now)
+    this.#host.conditions.on(event, this.#now)
     // Start a round soon, so that neighbours can compare the new time with their clocks.
-    this.#gossip.antiEntropy.wake(this.now)
+    this.#gossip.antiEntropy.wake(this.#now)
   }
 
   #onAnnex(fields: DriverFields): void {
-    const before = this.duplicates
+    const before = this.#context.duplicates
     this.#context.annex = changedFields(this.#context.annex, fields)
     if ('duplicates' in fields) this.#gossip.ownRecord.resetBackoff()
-    if (before !== undefined && this.duplicates === undefined) this.#host.permit.reports.reset()
+    if (before !== undefined && this.#context.duplicates === undefined) this.#host.permit.reports.reset()
     this.#context.report('conditions')
   }
 
   #onConnected(peer: string): void {
-    this.admission.onConnected(peer)
-    this.membership.onConnected(peer, this.now)
+    this.#context.admission.onConnected(peer)
+    this.#membership.onConnected(peer, this.#now)
   }
 
   #onDisconnected(peer: string): void {
-    this.membership.onDisconnected(peer, this.now)
+    this.#membership.onDisconnected(peer, this.#now)
     this.#gossip.antiEntropy.forget(peer)
     this.#gossip.roots.forget(peer)
     this.#gossip.clock.forget(peer)
-    this.pieces.forget(peer)
+    this.#pieces.forget(peer)
     this.#host.permit.reports.onDisconnected(peer)
-    this.admission.forget(peer)
+    this.#context.admission.forget(peer)
   }
 
   #onUnpacked(event: EventOf<'unpacked'>): void {
-    this.pieces.onUnpacked(event, this.now)
+    this.#pieces.onUnpacked(event, this.#now)
     if (event.ok) return
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     const name = event.wrong === true ? 'WrongBundle' : 'UnpackFailed'
@@ -628,92 +412,95 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    this.#releases.boot(this.now)
+    this.#releases.boot(this.#now)
     // Take the incarnation from the clock, so that it also exceeds the incarnations of any earlier runs that this disk has no
     // record of (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
-    this.roots.persist()
-    this.pieces.boot(bundles)
+    this.#gossip.roots.persist()
+    this.#pieces.boot(bundles)
     this.#onLogChange()
     // If the disk has lost code that objects need, it is unpacked again before they start.
-    this.#components.retention.tick(this.now)
+    this.#components.retention.tick(this.#now)
     const { outage, permit } = this.#host
-    outage.restore(this.now)
-    this.#components.objects.removals?.boot(this.now)
-    permit.start(outage.keepsPermit, this.now)
-    for (const object of this.objects.values()) object.boot()
+    outage.restore(this.#now)
+    this.#components.objects.removals?.boot(this.#now)
+    permit.start(outage.keepsPermit, this.#now)
+    for (const object of this.#objects.values()) object.boot()
   }
 
   #onPublished({ from, topic, bytes }: EventOf<'published'>): void {
     const { ingest, roots, antiEntropy } = this.#gossip
-    if (!this.admission.admits(from) && !this.admission.spend()) return
+    if (!this.#context.admission.admits(from) && !this.#context.admission.spend()) return
     const learned = topic === 'entry' ? ingest.receiveEntry(bytes) : ingest.receiveStatement(bytes)
     const hasUnknownKey = learned.what === 'forged' && learned.refusal.code === 'UnknownKey'
     if (hasUnknownKey && roots.toleratesUnknownKey(from)) return this.#pullRateLimited(from)
     this.#isAcceptable(from, learned)
     // The broadcast of this entry's parent was lost, so fetch the parent from the sender.
     if (learned.what === 'orphan') this.#pullRateLimited(from)
-    if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.now)
+    if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.#now)
   }
 
   #onMessage({ from, message, roundTripMs }: EventOf<'message'>): void {
     if (message.kind === 'neighbour' && message.record !== undefined)
-      this.admission.onIntroduction(from, message.record)
-    if (!this.admission.mayReceive(from, message.kind)) return
+      this.#context.admission.onIntroduction(from, message.record)
+    if (!this.#context.admission.mayReceive(from, message.kind)) return
     if (message.kind === 'summary' || message.kind === 'digest') this.#releases.onExchange()
     switch (message.kind) {
       case 'ticket':
-        return this.admission.onTicket(from, message.ticket, message.root)
+        return this.#context.admission.onTicket(from, message.ticket, message.root)
       case 'summary':
         // Summaries are sent only to neighbours, so a sender that is not a neighbour must have missed a `leave`.
-        if (!this.#context.isNeighbour(from)) this.neighbours.sendLeave(from)
-        this.#gossip.clock.onPeerTime(from, message.time, this.now)
+        if (!this.#context.isNeighbour(from)) this.#membership.neighbours.sendLeave(from)
+        this.#gossip.clock.onPeerTime(from, message.time, this.#now)
         this.#gossip.hosts?.onSummary(from, message)
-        this.#gossip.antiEntropy.scheduleWithin(this.census.onSummary(from, message, this.now), this.now)
-        return this.#gossip.antiEntropy.onSummary(from, message, this.now)
+        this.#gossip.antiEntropy.scheduleWithin(this.#gossip.census.onSummary(from, message, this.#now), this.#now)
+        return this.#gossip.antiEntropy.onSummary(from, message, this.#now)
       case 'census':
-        return this.#gossip.antiEntropy.scheduleWithin(this.census.onMessage(from, message, this.now), this.now)
+        return this.#gossip.antiEntropy.scheduleWithin(
+          this.#gossip.census.onMessage(from, message, this.#now),
+          this.#now
+        )
       case 'digest':
         return this.#onDigest(from, message)
       case 'halt':
         return this.#onHalt(from, message)
       case 'request':
-        return this.#gossip.antiEntropy.onRequest(from, message, this.now)
+        return this.#gossip.antiEntropy.onRequest(from, message, this.#now)
       case 'delta':
         return this.#onDelta(from, message)
       case 'have':
-        return this.pieces.onHave(from, message, roundTripMs)
+        return this.#pieces.onHave(from, message, roundTripMs)
       case 'want':
-        return this.pieces.onWant(from, message, this.now)
+        return this.#pieces.onWant(from, message, this.#now)
       case 'piece':
-        return this.pieces.onPiece(from, message, this.now, roundTripMs)
+        return this.#pieces.onPiece(from, message, this.#now, roundTripMs)
       case 'lack':
-        return this.pieces.onLack(from, message, this.now)
+        return this.#pieces.onLack(from, message, this.#now)
       case 'queued':
-        return this.pieces.onQueued(from, message, this.now)
+        return this.#pieces.onQueued(from, message, this.#now)
       case 'withdraw':
-        return this.pieces.onWithdraw(from, message, this.now)
+        return this.#pieces.onWithdraw(from, message, this.#now)
       case 'neighbour': {
-        const added = this.membership.onNeighbour(from, message, this.now)
-        const { changes } = this.view
+        const added = this.#membership.onNeighbour(from, message, this.#now)
+        const { changes } = this.#gossip.view
         // The sender of an `ask` has not seen this peer's record yet, so the sender's record does not count as a report of
         // grants (P12).
         const isReport = message.what === 'accept'
-        if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.now, isReport)) return
+        if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.#now, isReport)) return
         if (added !== undefined) this.#greet(added)
-        if (added !== undefined && message.what === 'accept') this.#gossip.neighbourUpdates.onAccepted(added, this.now)
+        if (added !== undefined && message.what === 'accept') this.#gossip.neighbourUpdates.onAccepted(added, this.#now)
         // The sender has received this peer's record in an `ask` or an `accept`, and those messages cannot carry an annex.
-        const isGreetedMember = added !== undefined && this.membership.isGroupMember(from)
-        if (this.neighbours.has(from) && !isGreetedMember) this.#gossip.antiEntropy.pushOwnAnnex(from)
+        const isGreetedMember = added !== undefined && this.#membership.isGroupMember(from)
+        if (this.#membership.neighbours.has(from) && !isGreetedMember) this.#gossip.antiEntropy.pushOwnAnnex(from)
         // In a small fleet, other peers wait for the record that came with the message.
-        if (this.view.changes !== changes && this.#context.fleet.awaitsEveryChange)
-          this.#gossip.antiEntropy.wake(this.now)
+        if (this.#gossip.view.changes !== changes && this.#context.fleet.awaitsEveryChange)
+          this.#gossip.antiEntropy.wake(this.#now)
         return
       }
       case 'seek':
-        return this.neighbours.reversal.onSeek(from, message, this.now)
+        return this.#membership.neighbours.reversal.onSeek(from, message, this.#now)
       case 'shuffle':
-        return this.membership.onShuffle(from, message, this.now)
+        return this.#membership.onShuffle(from, message, this.#now)
       default:
         message satisfies never
     }
@@ -724,16 +511,17 @@ export class Peer {
     this.#releases.halts?.remind(peer)
     this.#gossip.hosts?.onNeighbour(peer)
     // A group member may have missed records that were pushed before it became a neighbour.
-    if (this.membership.isGroupMember(peer))
-      for (const signed of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)
+    if (this.#membership.isGroupMember(peer))
+      for (const signed of this.#gossip.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)
     this.#gossip.antiEntropy.greet(peer)
-    this.pieces.announceTo(peer)
+    this.#pieces.announceTo(peer)
   }
 
   #onDigest(from: string, digest: MessageOf<'digest'>): void {
     const { halts } = this.#releases
-    if (halts !== undefined && digest.tips.every(({ version }) => version < this.log.head.version)) halts.warn(from)
-    this.#gossip.antiEntropy.onDigest(from, digest, this.now)
+    if (halts !== undefined && digest.tips.every(({ version }) => version < this.#context.log.head.version))
+      halts.warn(from)
+    this.#gossip.antiEntropy.onDigest(from, digest, this.#now)
   }
 
   #onHalt(from: string, message: MessageOf<'halt'>): void {
@@ -744,18 +532,18 @@ export class Peer {
 
   /** Called when the view has stored a record or an annex. */
   #onHeard(peer: string): void {
-    if (peer === this.id) return
+    if (peer === this.#context.self) return
     this.#releases.readVerdicts(peer)
     this.#gossip.hosts?.onHeard(peer)
-    const signed = this.view.signed(peer)
+    const signed = this.#gossip.view.signed(peer)
     if (signed !== undefined) this.#releases.readFaults(signed)
   }
 
   #onDelta(from: string, delta: Extract<Message, { kind: 'delta' }>): void {
     let news = false
     let orphans = false
-    const isMember = this.admission.admits(from)
-    const isTaken = (): boolean => isMember || this.admission.spend()
+    const isMember = this.#context.admission.admits(from)
+    const isTaken = (): boolean => isMember || this.#context.admission.spend()
     for (const bytes of delta.roots ?? []) {
       if (!isTaken()) return
       const learned = this.#gossip.roots.receive(bytes)
@@ -776,14 +564,16 @@ export class Peer {
       news ||= learned.what === 'new'
     }
     // This peer did not receive the broadcast, so its neighbours may not have received it either. Send them a summary now.
-    if (news) for (const peer of this.neighbours.all()) if (peer !== from) this.#gossip.antiEntropy.sendSummary(peer)
+    if (news)
+      for (const peer of this.#membership.neighbours.all())
+        if (peer !== from) this.#gossip.antiEntropy.sendSummary(peer)
     if (!isMember) return
     for (const [at, bytes] of delta.records.entries()) {
-      if (!this.#onRecordBytes(from, bytes, this.now - (delta.agesMs?.[at] ?? 0))) return
+      if (!this.#onRecordBytes(from, bytes, this.#now - (delta.agesMs?.[at] ?? 0))) return
     }
     for (const bytes of delta.annexes ?? []) if (!this.#onAnnexBytes(from, bytes)) return
     // Each round starts another series of deltas. Only the series that is ahead goes on, or every entry would arrive many times.
-    const isRepeated = !news && delta.entries.length > 0 && this.log.size >= MAX_DELTA_ENTRIES
+    const isRepeated = !news && delta.entries.length > 0 && this.#context.log.size >= MAX_DELTA_ENTRIES
     if (delta.more && !isRepeated) this.#gossip.antiEntropy.pull(from)
     // The delta contained entries without their parents, although an honest peer would have included the parents. Ask again,
     // subject to the rate limit.
@@ -795,7 +585,7 @@ export class Peer {
     const learned = this.#gossip.ingest.receiveRecord(bytes, heardAt)
     if (!this.#isAcceptable(from, learned)) return false
     const record = learned.signed?.record
-    if (record?.peer === this.id) this.#onRecordWithOwnKey(record, learned.what === 'new')
+    if (record?.peer === this.#context.self) this.#onRecordWithOwnKey(record, learned.what === 'new')
     else if (record !== undefined && learned.what === 'new') this.#onRecord(record)
     if (isReport && record?.peer === from) this.#onReport(record)
     return true
@@ -807,15 +597,15 @@ export class Peer {
     const { peer, isAwaited } = learned
     if (peer === undefined) return this.#isAcceptable(from, learned)
     this.#onHeard(peer)
-    if (isAwaited && (this.#context.fleet.awaitsEveryChange || this.view.judged.isAwaited(peer)))
-      this.#gossip.antiEntropy.wake(this.now, [peer])
+    if (isAwaited && (this.#context.fleet.awaitsEveryChange || this.#gossip.view.judged.isAwaited(peer)))
+      this.#gossip.antiEntropy.wake(this.#now, [peer])
     return true
   }
 
   /** Handles a current record that a peer has sent about itself. Such a record counts as a report of that peer's grants (P12). */
   #onReport(record: PeerRecord): void {
     if (record.group === null) return
-    const known = this.view.get(record.peer)
+    const known = this.#gossip.view.get(record.peer)
     // If the sender's clock was behind at startup, this peer may hold an old record from the sender that appears newer. The
     // sender will supersede that record when it sees it.
     if (known?.incarnation !== record.incarnation || known.counter !== record.counter) return
@@ -824,9 +614,10 @@ export class Peer {
 
   #onRecord(record: PeerRecord): void {
     this.#onHeard(record.peer)
-    if (hasLeft(record)) this.membership.onLeft(record.peer)
-    if (isAlarming(this.log.schema, record)) this.#gossip.antiEntropy.wake(this.now, [record.peer])
-    else if (record.group !== null && record.group === this.#context.init.group) this.#gossip.antiEntropy.wake(this.now)
+    if (hasLeft(record)) this.#membership.onLeft(record.peer)
+    if (isAlarming(this.#context.log.schema, record)) this.#gossip.antiEntropy.wake(this.#now, [record.peer])
+    else if (record.group !== null && record.group === this.#context.init.group)
+      this.#gossip.antiEntropy.wake(this.#now)
   }
 
   /**
@@ -834,9 +625,10 @@ export class Peer {
    * that forward them may be out of date.
    */
   #onRecordWithOwnKey({ incarnation, permit, addresses }: PeerRecord, isNew: boolean): void {
-    if (isNew || incarnation < (this.view.get(this.id)?.incarnation ?? 0)) this.#host.permit.recall(permit)
+    if (isNew || incarnation < (this.#gossip.view.get(this.#context.self)?.incarnation ?? 0))
+      this.#host.permit.recall(permit)
     if (!isNew) return
-    this.#gossip.ownRecord.onForeignRecord(incarnation, this.now)
+    this.#gossip.ownRecord.onForeignRecord(incarnation, this.#now)
     const isOwnIncarnation = incarnation === this.#gossip.ownRecord.incarnation
     this.#context.outbox.send({ type: 'contested', addresses, ...(isOwnIncarnation && { isOwnIncarnation }) })
   }
@@ -853,41 +645,28 @@ export class Peer {
 
   #onHeadSeen(event: EventOf<'head-seen'>): void {
     const behind =
-      !this.log.has(event.head.hash) && event.head.version >= this.log.head.version && event.head.version > 0
-    if (!behind && event.statements === this.statements.digest) return
+      !this.#context.log.has(event.head.hash) &&
+      event.head.version >= this.#context.log.head.version &&
+      event.head.version > 0
+    if (!behind && event.statements === this.#context.statements.digest) return
     this.#pullRateLimited(event.from)
   }
 
   #pullRateLimited(peer: string): void {
-    if (!this.neighbours.isConnected(peer) || !this.admission.admits(peer)) return
-    this.#gossip.antiEntropy.pullRateLimited(peer, this.now)
-  }
-
-  /** Runs the components that the event has woken. */
-  #settle(woken?: readonly ComponentName[]): void {
-    // The content of the disk is unknown until `boot`, but a `clock` event can arrive earlier.
-    if (!this.#hasBooted) return
-    if (!this.#context.changes.isEmpty && this.#knownLog !== this.log.size) this.#onLogChange()
-    this.#wake(this.#reconciler.run(this.now, woken))
-  }
-
-  #wake(at: number): void {
-    const next = Math.max(at, this.now + 1)
-    if (next === this.#wakeAt || !Number.isFinite(next)) return
-    this.#wakeAt = next
-    this.#context.outbox.send({ type: 'wake', at: next })
+    if (!this.#membership.neighbours.isConnected(peer) || !this.#context.admission.admits(peer)) return
+    this.#gossip.antiEntropy.pullRateLimited(peer, this.#now)
   }
 
   /** Adds the objects that new entries introduce. The objects run next, and report the download progress of their bundles. */
   #onLogChange(): void {
-    this.#knownLog = this.log.size
-    for (const state of hostedStates(this.#states, this.log, this.#context.init.classes)) {
+    this.#knownLog = this.#context.log.size
+    for (const state of hostedStates(this.#states, this.#context.log, this.#context.init.classes)) {
       this.#components.objects.add(state)
       this.#states.delete(state.object)
     }
     this.#releases.onLogChange()
     this.#components.retention.register()
-    this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
+    this.#gossip.antiEntropy.wakeAfterBroadcast(this.#now)
   }
 
   // ---- restart
@@ -900,5 +679,23 @@ export class Peer {
     this.#releases.restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
+  }
+
+  // ---- shortcuts
+
+  get #now(): number {
+    return this.#context.time
+  }
+  get #membership(): Membership {
+    return this.#components.membership
+  }
+  get #objects(): ReadonlyMap<string, HostedObject> {
+    return this.#components.objects.byName
+  }
+  get #host(): ObjectHost {
+    return this.#components.host
+  }
+  get #releases(): Releases {
+    return this.#components.host.releases
   }
 }

@@ -43,7 +43,7 @@ function switchOn(shop: Shop, atMs: number, forMs = minute(2)): number[] {
   return watch(shop, forMs)
 }
 
-const findCurrent = (shop: Shop, node = 0) => (shop.hosts[node]!.peer as Peer).standings.findCurrent(OBJECT)
+const findCurrent = (shop: Shop, node = 0) => (shop.hosts[node]!.peer as Peer).queries.standings.findCurrent(OBJECT)
 
 describe('the current release on simulated hosts', () => {
   afterEach(() => mock.restoreAll())

@@ -58,7 +58,7 @@ class Pair {
 }
 
 const versionOn = (host: Machine) => host.objects[OBJECT]!.version
-const standingsOn = ({ peer }: Machine) => (peer as Peer).standings
+const standingsOn = ({ peer }: Machine) => (peer as Peer).queries.standings
 
 function setCrashing(host: Machine, isCrashing: boolean): void {
   const crashing = isCrashing ? { names: ['jobs'], crashes: 2, reason: 'it exited' } : undefined
@@ -74,7 +74,7 @@ function restart(host: Machine, meanwhile?: () => void): void {
 function damageReports(host: Machine): void {
   const peer = host.peer as Peer
   const keys = [...host.durable.keys()].filter((key) => REPORT_KEYS.some((prefix) => key.startsWith(prefix)))
-  const change = discardDamaged(keys, peer.timeAt(peer.now))
+  const change = discardDamaged(keys, peer.queries.timeAt(peer.queries.now))
   restart(host, () => {
     for (const key of change.delete) host.disk.delete(key)
     for (const [key, value] of change.put) host.disk.set(key, value)

@@ -116,7 +116,7 @@ describe('a host that is held', () => {
       hold(tills, tills.hosts[0]!)
       tills.untilCurrent(2, RELEASED + 2 * MINUTE_MS, tills.hosts.slice(1))
       tills.advance(tills.now + 5000)
-      const { standing } = (tills.hosts[1]!.peer as Peer).standings.judge(OBJECT, { version: 2 })
+      const { standing } = (tills.hosts[1]!.peer as Peer).queries.standings.judge(OBJECT, { version: 2 })
       assert.deepEqual([triedBy(tills), standing], [[1, 2], 'good'])
     })
 

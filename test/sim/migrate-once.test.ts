@@ -81,7 +81,7 @@ describe('migrateOnce on simulated hosts', function () {
   it('L41: the facts stay few, however many releases there are', () => {
     const shop = new Shop(...Array.from({ length: 8 }, (_, at) => release(RELEASED + at * 5000, { durationMs: 50 })))
     assert.deepEqual(shop.at(RELEASED + MINUTE_MS).versions, [9, 9, 9])
-    assert.equal(shop.hosts[2].peer!.runs!.stored.facts.length, 1)
+    assert.equal(shop.hosts[2].peer!.queries.runs!.stored.facts.length, 1)
   })
 
   it('L40: a release that follows quickly waits for the run on another host, and an abort does not end that run', () => {
@@ -147,7 +147,7 @@ describe('migrateOnce on simulated hosts', function () {
       const [previous, named] = shop.hosts
       shop.isolate(0)
       assert.equal(shop.pass(5 * MINUTE_MS).begun, 1)
-      assert.partialDeepStrictEqual(named.peer!.annexOf!(named.id).runs!.handOvers, [{ from: previous.id }])
+      assert.partialDeepStrictEqual(named.peer!.queries.annexOf!(named.id).runs!.handOvers, [{ from: previous.id }])
       if (ending === 'returns') shop.isolate(undefined)
       else previous.crash()
       shop.attend()
@@ -166,7 +166,7 @@ describe('migrateOnce on simulated hosts', function () {
     migrations!.isAttended = false
     simulator.advance(5 * MINUTE_MS)
     assert.deepEqual([checkers.violations, migrations!.counts.begun], [[], 4])
-    for (const { peer } of machines) assert.equal((peer as Peer).view.get(machines[23]!.id)?.head.version, 4)
+    for (const { peer } of machines) assert.equal((peer as Peer).queries.view.get(machines[23]!.id)?.head.version, 4)
   })
 
   it('L40: after the operator has moved the runs away from an offline host, no release waits for that host', () => {
@@ -306,7 +306,7 @@ describe('migrateOnce on simulated hosts', function () {
     const shop = new Shop(release(RELEASED, { durationMs: 100_000 })).at(RELEASED + 5000)
     const [named, , other] = shop.hosts
     const entry = shop.simulator.world.entries[1]!
-    const listLive = () => other.peer!.annexOf!(named.id).runs!.live?.map(({ run }) => run)
+    const listLive = () => other.peer!.queries.annexOf!(named.id).runs!.live?.map(({ run }) => run)
     shop.simulator.migrations!.orderRun(other, entry, other, [runIdOf(entry)])
     assert.deepEqual([shop.pass(MINUTE_MS).begun, listLive()], [3, [runIdOf(entry)]])
     shop.pass(MINUTE_MS)

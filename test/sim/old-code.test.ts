@@ -11,8 +11,8 @@ import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
 
 const BROKEN = { Thingv1: 1 }
 
-const stateOf = (host: Machine) => (host.peer as Peer).objects.get('Thingv1')!.state.current!
-const brokenOn = (host: Machine) => describeRuns(host.peer as Peer).migrationRuns!.broken
+const stateOf = (host: Machine) => (host.peer as Peer).queries.objects.get('Thingv1')!.state.current!
+const brokenOn = (host: Machine) => describeRuns((host.peer as Peer).queries).migrationRuns!.broken
 
 /** A host serves windows of 20 requests, of which the given numbers fail. */
 function serve(shop: Shop, host: Machine, failures: number[], route = 'GET /orders'): void {
@@ -51,7 +51,7 @@ describe('L45: old code on simulated hosts', () => {
     const { shop, old } = migrate()
     serve(shop, old, [20, 20, 20, 20, 20, 20, 20, 3])
     assert.equal(shop.stateOf(2), 'succeeded')
-    assert.equal(old.peer!.annexOf!(old.id).oldCodeFailures?.['Thingv1']?.failed, 20)
+    assert.equal(old.peer!.queries.annexOf!(old.id).oldCodeFailures?.['Thingv1']?.failed, 20)
     assert.deepEqual(finish(shop), [{}, {}, {}])
   })
 

@@ -43,8 +43,8 @@ export const countUpgraded = ({ machines }: Simulator): number =>
 /** The halt that the status of a peer shows. */
 export function haltAt({ machines }: Simulator, node: number): HaltCause | undefined {
   const peer = machines[node]!.peer as Peer | undefined
-  const [object, versions] = [...(peer?.log.schema.lineages ?? [])][0] ?? []
-  return versions?.[1] === undefined ? undefined : peer!.haltOf(versions[1], object!)?.cause
+  const [object, versions] = [...(peer?.queries.log.schema.lineages ?? [])][0] ?? []
+  return versions?.[1] === undefined ? undefined : peer!.queries.haltOf(versions[1], object!)?.cause
 }
 
 /** Returns how many peers run version 2 at the end, and for how long the first peer saw each cause of a halt, ms. */

@@ -38,7 +38,7 @@ export class Shop {
 
   /** The state of a release's newest run, as the last host knows it. */
   stateOf(version: number, host = this.hosts[2]): string | undefined {
-    const ledger = host.peer!.runs!
+    const ledger = host.peer!.queries.runs!
     return ledger.stateOf(ledger.runsOf(this.simulator.world.entries[version - 1]!.hash).at(-1)!)
   }
 

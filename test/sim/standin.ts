@@ -17,8 +17,8 @@ export function defective(plant: {
   return (init, authority, snapshot) => {
     const peer = new Peer(init, authority, snapshot)
     return {
-      get view() {
-        return { size: plant.viewSize ?? peer.view.size }
+      get queries() {
+        return { view: { size: plant.viewSize ?? peer.queries.view.size } }
       },
       step(event, now) {
         const heard = plant.hears === undefined ? event : plant.hears(event)
@@ -38,7 +38,7 @@ export function runDefective(plant: Parameters<typeof defective>[0], changes: Pa
 
 /** A peer that records its events, and returns the scripted effects for each event. */
 export class Script implements SimulatedPeer {
-  readonly view = { size: 0 }
+  readonly queries = { view: { size: 0 } }
   readonly heard: Event[] = []
   readonly answers: (event: Event, now: number) => Effect[]
   constructor(answers: (event: Event, now: number) => Effect[]) {

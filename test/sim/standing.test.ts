@@ -13,7 +13,7 @@ const GUARDED = {
   schedule: { when: immediately(), constraints: [guard({ unhealthyAbove: 0, worseThanBaseline: true })] }
 }
 
-const standingOn = ({ peer }: Machine) => (peer as Peer).standings.judge(OBJECT, { version: 2 }).standing
+const standingOn = ({ peer }: Machine) => (peer as Peer).queries.standings.judge(OBJECT, { version: 2 }).standing
 
 const crash = (host: Machine) =>
   host.step({ type: 'workers', object: OBJECT, version: 2, crashing: { names: ['jobs'], crashes: 3, reason: 'exit' } })
@@ -107,7 +107,7 @@ describe('the standing of a cleared release on simulated hosts', () => {
     request(first, 'GET /health', 60, 30, { probes: 30, failedProbes: 30 })
     shop.pass(10_000)
     assert.equal(standingOn(second), 'good')
-    assert.equal((second.peer as Peer).standings.at(OBJECT, { version: 2 }).hasServedRequests, true)
+    assert.equal((second.peer as Peer).queries.standings.at(OBJECT, { version: 2 }).hasServedRequests, true)
   })
 
   for (const [what, route, calls, failed] of [
@@ -129,7 +129,7 @@ describe('the standing of a cleared release on simulated hosts', () => {
       ...release(at * MINUTE_MS, {}, { schedule }),
       migrateOnce: undefined
     }))
-    const { standings } = new Shop(release(RELEASED), ...later).at(21 * MINUTE_MS).hosts[0].peer as Peer
+    const { standings } = (new Shop(release(RELEASED), ...later).at(21 * MINUTE_MS).hosts[0].peer as Peer).queries
     const steady = standings.of(OBJECT).versions.filter((one) => one.hasBeenSteady)
     assert.deepEqual(
       [standings.findCurrent(OBJECT), steady.map(({ version }) => version)],
@@ -203,7 +203,7 @@ describe('the verdict on a release that has halted on its canary', () => {
   it('L52: the halt holds the other hosts back after its canary has moved on', () => {
     const { shop, first } = onTrial(plain(NEXT))
     crash(first)
-    const { standings } = shop.at(2 * NEXT).hosts.find((one) => one !== first)!.peer as Peer
+    const { standings } = (shop.at(2 * NEXT).hosts.find((one) => one !== first)!.peer as Peer).queries
     assert.deepEqual(standings.findHalt(OBJECT, { version: 2 }, 1)?.peers, [first.id])
   })
 
@@ -233,7 +233,7 @@ describe('the verdict on a release that has halted on its canary', () => {
 
   it('L11: a release that the abort of an earlier one stops is faulty too', () => {
     const shop = new Shop(plain(RELEASED), plain(2 * MINUTE_MS), { atMs: NEXT, what: 'abort', upgrade: 1 })
-    const judge = () => (shop.hosts[0].peer as Peer).standings.judge(OBJECT, { version: 3 })
+    const judge = () => (shop.hosts[0].peer as Peer).queries.standings.judge(OBJECT, { version: 3 })
     assert.deepEqual([shop.at(NEXT - 1).versions, judge()], [[3, 3, 3], { standing: 'good' }])
     shop.pass(MINUTE_MS)
     assert.deepEqual(judge(), { standing: 'faulty', fault: { cause: 'aborted', peers: [] } })

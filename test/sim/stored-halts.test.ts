@@ -26,7 +26,7 @@ const countStored = (host: Machine): number => listStored(host).length
 /** Does what a daemon does at its start if the reports do not match their checksums. */
 function damageReports(host: Machine): void {
   const peer = host.peer as Peer
-  const change = discardDamaged(listStored(host), peer.timeAt(peer.now))
+  const change = discardDamaged(listStored(host), peer.queries.timeAt(peer.queries.now))
   host.crash()
   for (const key of change.delete) host.disk.delete(key)
   for (const [key, value] of change.put) host.disk.set(key, value)
@@ -101,7 +101,7 @@ describe('a halt after a night in which all hosts were off', () => {
       const { canary, witness, open, countTries } = haltAndClose(fault)
       open(witness)
       assert.equal(countTries(), 1)
-      const { standings } = witness.peer as Peer
+      const { standings } = (witness.peer as Peer).queries
       assert.equal(standings.judge(OBJECT, { version: 2 }).standing, 'faulty')
       open(canary)
       assert.equal(countTries(), 1)
@@ -118,7 +118,8 @@ describe('a halt after a night in which all hosts were off', () => {
 
     it(`S58: the halt for ${name} binds a canary whose backup has the version, but not the fault`, () => {
       const { canary, witness, open, retry, countTries } = haltAndClose(fault)
-      const hasTried = (): boolean => (canary.peer as Peer).history.upgrades.some(({ version }) => version === 2)
+      const hasTried = (): boolean =>
+        (canary.peer as Peer).queries.history.upgrades.some(({ version }) => version === 2)
       assert.ok(canary.restore())
       open(witness, canary)
       assert.deepEqual([hasTried(), countTries()], [false, 1])
@@ -138,7 +139,7 @@ describe('a halt after a night in which all hosts were off', () => {
       open(unaware)
       assert.deepEqual([countTries(), countStored(unaware)], [1, 1])
       const peer = witness.peer as Peer
-      assert.deepEqual(peer.haltOf(peer.log.schema.at(OBJECT, 2)!, OBJECT)?.unconfirmed, [canary.id])
+      assert.deepEqual(peer.queries.haltOf(peer.queries.log.schema.at(OBJECT, 2)!, OBJECT)?.unconfirmed, [canary.id])
       retry()
       assert.ok(countTries() > 1)
     })

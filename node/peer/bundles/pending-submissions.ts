@@ -4,7 +4,7 @@
  */
 import { getOrInsert, setBounded } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import type { BundleTable } from '../../../src/upgrade/manifest.ts'
 import type { Bundles, MakeRoom } from '../bundles/bundles.ts'
 import type { EntryAnswer } from '../network/operator-protocol.ts'
@@ -13,7 +13,7 @@ import type { EntryAnswer } from '../network/operator-protocol.ts'
 const MAX_PENDING = 4
 
 export interface PendingSubmissionsInit {
-  peer: Pick<Peer, 'checkEntry'>
+  peer: Pick<PeerQueries, 'checkEntry'>
   bundles: Bundles
   /** @default no bundle is removed */
   makeRoom?: MakeRoom

@@ -260,12 +260,12 @@ class Daemon implements StartedPeer {
 
   /** Yields to another process with the same identity. This process stops its objects, and from then on responds only to operators. */
   #onWithdrawn(reason: string, duplicates: readonly string[]): void {
-    const { options, network, core, loop, joining, settings, stopObjects } = this.#parts
+    const { options, network, stateMachine, loop, joining, settings, stopObjects } = this.#parts
     const withdraw = async (): Promise<void> => {
       settings.close()
       joining.close()
       loop.close()
-      core.withdraw(reason, duplicates)
+      stateMachine.withdraw(reason, duplicates)
       await stopObjects()
       await network.withdraw(CALL_PROTOCOLS)
     }

@@ -116,13 +116,13 @@ export class EventLoop {
   constructor(init: EventLoopInit) {
     this.#init = init
     const { peer, network, bundles, logs, uploadLimit = null } = init
-    this.openAlarms = new OpenAlarms(peer)
+    this.openAlarms = new OpenAlarms(peer.queries)
     this.bundles = new BundleEffects({
       bundles,
       network,
       log: logs.bundles,
       bytesPerSecond: uploadLimit,
-      entries: () => peer.log.entries(),
+      entries: () => peer.queries.log.entries(),
       post: (event) => this.post(event),
       makeRoom: (bundle) => this.makeRoom(bundle, false),
       alarm: (...alarm) => this.alarm(...alarm)
@@ -139,7 +139,7 @@ export class EventLoop {
 
   /** Returns the wall-clock time that this peer acts on, as Unix time in milliseconds. */
   time(): number {
-    return this.#init.peer.timeAt(this.now())
+    return this.#init.peer.queries.timeAt(this.now())
   }
 
   /** Whether a commit is waiting for free disk space. */
@@ -237,7 +237,7 @@ export class EventLoop {
     watch?.durable()
     this.#finish(batch)
     if (watch !== undefined)
-      turns.publish(watch.ended(peer.id, events, batch.persist?.put.map(([key]) => key) ?? [], batch.actions))
+      turns.publish(watch.ended(peer.queries.id, events, batch.persist?.put.map(([key]) => key) ?? [], batch.actions))
   }
 
   /** Writes the batch. Returns false if it has to wait for free space, in which case the store is unchanged. */
@@ -252,7 +252,7 @@ export class EventLoop {
 
   #finish({ actions }: Batch): void {
     const { peer } = this.#init
-    this.#durableAnnex = peer.annexOf(peer.id)
+    this.#durableAnnex = peer.queries.annexOf(peer.queries.id)
     for (const action of actions) this.#perform(action)
     this.#init.upcalls.emit('settled')
   }
@@ -279,7 +279,7 @@ export class EventLoop {
 
   #sendNotice(to: string): void {
     const { peer, network } = this.#init
-    if (this.#notice !== undefined && peer.admission.admits(to)) network.send(to, this.#notice)
+    if (this.#notice !== undefined && peer.queries.admission.admits(to)) network.send(to, this.#notice)
   }
 
   /** Schedules a retry of the commit. Reusing the core's wake-up timer is safe, because the core is woken once the batch is stored. */
@@ -370,9 +370,9 @@ export class EventLoop {
   /** Logs and stores an alarm. The core refers to peers by id suffixes, which are replaced with peer names here. */
   #onAlarm({ name, text, about, fix }: Extract<Effect, { type: 'alarm' }>): void {
     const { peer, logs } = this.#init
-    const known = peer.view
+    const known = peer.queries.view
       .all()
-      .map(({ record }) => ({ peer: record.peer, name: peer.annexOf(record.peer).name ?? null }))
+      .map(({ record }) => ({ peer: record.peer, name: peer.queries.annexOf(record.peer).name ?? null }))
     const named = namer(known)(text)
     const whole = fix === undefined ? named : `${named}; ${fix}`
     logs.overlay.warn({ alarm: name }, whole)

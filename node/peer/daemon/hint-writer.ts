@@ -11,7 +11,7 @@ import { resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { neededBundles } from '../../../src/overlay/bundles/needed-bundles.ts'
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { MAX_KEPT_BUNDLES } from '../../../src/overlay/protocol/annex.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
@@ -30,7 +30,7 @@ type HintWriterInit = Pick<Resources, 'options' | 'store'> &
  * Returns the log entries whose bundles this peer holds in full but does not need. It returns no entries during a fork, because
  * a version number then does not identify a bundle.
  */
-function findKept({ log, removed, objects, pieces }: Peer): Entry[] {
+function findKept({ log, removed, objects, pieces }: PeerQueries): Entry[] {
   if (log.fork.length > 0) return []
   const needed = neededBundles({ log, removed }, objects.values())
   return log.chain.filter(({ manifest: { bundle } }) => {
@@ -43,7 +43,7 @@ function findKept({ log, removed, objects, pieces }: Peer): Entry[] {
 const rank = (sha256: string, peer: string): number => hash53(`${sha256}/${peer}`)
 
 /** Returns the hashes of the bundles in `kept` that a backup of this peer may omit. */
-export function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
+export function findSpareBundles(core: PeerQueries, kept: readonly Entry[]): string[] {
   const { neighbours, statements } = core
   const staying = neighbours
     .all()

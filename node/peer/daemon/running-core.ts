@@ -7,6 +7,7 @@ import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import { join } from 'node:path'
 import { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { declareCapabilities } from '../../../src/overlay/protocol/capabilities.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../src/overlay/protocol/peer-defaults.ts'
@@ -22,7 +23,9 @@ import { resolveNames } from './reports/own-annex.ts'
 import type { Resources } from './resources.ts'
 
 export interface RunningCore {
-  readonly core: Peer
+  readonly core: PeerQueries
+  /** The calls into the core that are not events. Only the loop may step it. */
+  readonly stateMachine: Pick<Peer, 'judge' | 'withdraw'>
   readonly loop: EventLoop
   readonly upcalls: EventEmitter<Upcalls>
   readonly changes: PeerChanges
@@ -35,14 +38,15 @@ export interface RunningCore {
 /** The core does not boot until the event `boot` is posted. */
 export function createRunningCore(resources: Resources): RunningCore {
   const { options, store, snapshot, trust, key, bundles, network } = resources
-  const core = new Peer(peerInit(resources), authority(trust, key.seed), snapshot)
+  const stateMachine = new Peer(peerInit(resources), authority(trust, key.seed), snapshot)
+  const core = stateMachine.queries
   const nameOf = (peer: string): string | undefined => core.annexOf(peer).name
   const logs = logsOf(options.log, levelsOf(options.logLevel), options.sources && nameOf)
   const host = resources.release.guarded(resources.host)
   // Each layer subscribes once, so a large number of subscribers is not a leak.
   const upcalls = new EventEmitter<Upcalls>().setMaxListeners(0)
   const loop: EventLoop = new EventLoop({
-    peer: core,
+    peer: stateMachine,
     store,
     network,
     bundles,
@@ -53,7 +57,7 @@ export function createRunningCore(resources: Resources): RunningCore {
   })
   const changes = new PeerChanges()
   upcalls.on('settled', () => changes.notify())
-  return { core, loop, upcalls, changes, logs, post: (event) => loop.post(event), now: () => loop.time() }
+  return { core, stateMachine, loop, upcalls, changes, logs, post: (event) => loop.post(event), now: () => loop.time() }
 }
 
 export function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
@@ -78,7 +82,7 @@ export function peerInit({ options, snapshot, network, key, entitlement, sandbox
 }
 
 /** Forwards network events to the core. @param relaysForAll whether to relay for all admitted peers, or only for this peer's group */
-export function networkHandlers({ core, post }: RunningCore, relaysForAll: boolean): NetworkHandlers {
+export function networkHandlers({ core, stateMachine, post }: RunningCore, relaysForAll: boolean): NetworkHandlers {
   const isInOwnGroup = (peer: string): boolean => {
     const members = core.members()
     return members.some(({ self }) => self) && members.some((one) => one.peer === peer)
@@ -91,7 +95,7 @@ export function networkHandlers({ core, post }: RunningCore, relaysForAll: boole
     admits: (peer) => core.admission.admits(peer),
     relaysFor: (peer) => core.admission.admits(peer) && (relaysForAll || isInOwnGroup(peer)),
     validate: (topic, bytes, from) => {
-      const verdict = core.judge(topic, bytes)
+      const verdict = stateMachine.judge(topic, bytes)
       // Gossip drops an ignored message, but the core must still see it, because the sender may have newer trust roots.
       if (verdict === 'ignore') post({ type: 'published', from, topic, bytes })
       return verdict

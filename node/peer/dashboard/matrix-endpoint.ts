@@ -1,6 +1,6 @@
 /** Computes how each method is served during the newest upgrade, from the interfaces in its signed log entry. */
 
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { type MatrixRow, matrixOf } from '../../../src/spec/method-matrix.ts'
 
 export interface ClassMatrix {
@@ -10,7 +10,7 @@ export interface ClassMatrix {
   rows: MatrixRow[]
 }
 
-export function matrices({ chain, schema }: Peer['log']): ClassMatrix[] {
+export function matrices({ chain, schema }: PeerQueries['log']): ClassMatrix[] {
   const newest = chain.at(-1)
   return (newest?.manifest.classes ?? []).flatMap((upgrade) => {
     const found = schema.find(upgrade.to, newest!.version)

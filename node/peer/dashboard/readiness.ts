@@ -1,7 +1,7 @@
 /** Defines the interface through which the HTTP server observes its peer, and implements the readiness checks (SPEC W7). */
 
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import type { ObjectRecord, PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../../src/overlay/protocol/traffic-report.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/hosted-object.ts'
@@ -17,7 +17,7 @@ import type { RolloutTimeline } from '../status/rollout/rollout-timeline.ts'
 import type { ClassCounters } from './class-counters.ts'
 
 export interface ObservedPeer {
-  readonly core: Peer
+  readonly core: PeerQueries
   readonly timeline: RolloutTimeline
   readonly injection: PendingSubmissions
   readonly metering: Libp2pMetrics | undefined
@@ -146,7 +146,7 @@ const canTakeOver = (other: Condition, mayFail: boolean): boolean =>
   other.isUp && other.work === undefined && (mayFail || !isFaulty(other))
 
 /** The work counts from the first hook, which may drain the server. Once it is over, the state of the service decides again. */
-function findHostWork(core: Peer, peer: string): HostWork | undefined {
+function findHostWork(core: PeerQueries, peer: string): HostWork | undefined {
   const { turn } = core.annexOf(peer)
   if (turn === undefined || turn.stage === 'waiting' || turn.stage === 'recovering') return undefined
   return turn.purpose === 'maintenance' || turn.purpose === 'reboot' ? turn.purpose : undefined
@@ -155,7 +155,7 @@ function findHostWork(core: Peer, peer: string): HostWork | undefined {
 const describeWork = (object: string, work: HostWork): string => `${object}: the ${work} of this host has begun`
 
 /** A peer that does not host the service passes its requests on, and the router already avoids the peers that fail. */
-function forwardingReadiness(core: Peer, object: string, others: readonly PeerRecord[]): Readiness {
+function forwardingReadiness(core: PeerQueries, object: string, others: readonly PeerRecord[]): Readiness {
   if (hasListener(core, core.id, object) !== true)
     return { isReady: false, reason: `${object}: this peer neither hosts it nor has a listener for it` }
   if (hasClosedPort(core, core.id, object)) return { isReady: false, reason: describeClosed(object) }
@@ -174,17 +174,22 @@ function forwardingReadiness(core: Peer, object: string, others: readonly PeerRe
 
 const describeClosed = (object: string): string => `${object}: the port of a listener cannot be opened`
 
-const conditionOf = (core: Peer, peer: string, object: string, { serving, version }: ObjectRecord): Condition => ({
+const conditionOf = (
+  core: PeerQueries,
+  peer: string,
+  object: string,
+  { serving, version }: ObjectRecord
+): Condition => ({
   isUp: serving && !hasClosedPort(core, peer, object),
   work: findHostWork(core, peer),
   recent: trafficAt(core.annexOf(peer), object, version)?.recent
 })
 
-const hasClosedPort = (core: Peer, peer: string, object: string): boolean =>
+const hasClosedPort = (core: PeerQueries, peer: string, object: string): boolean =>
   core.annexOf(peer).faults?.some(({ kind, fields }) => kind === 'port' && fields?.['object'] === object) === true
 
 /** Returns undefined if the peer does not report all of its listeners. */
-function hasListener(core: Peer, peer: string, object: string): boolean | undefined {
+function hasListener(core: PeerQueries, peer: string, object: string): boolean | undefined {
   const { listeners = [], reportsAll } = core.annexOf(peer)
   if (listeners.some((one) => core.log.schema.lineageOf(one.class) === object)) return true
   return reportsAll === true ? false : undefined

@@ -3,7 +3,7 @@
  * skip some updates.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { sendProblem } from '../../base/http/problem.ts'
 import { historyOf } from '../status/report/history.ts'
 import type { Status, StatusRequest } from '../status/report/status.ts'
@@ -140,7 +140,7 @@ function send(subscriber: Subscriber, text: string): void {
 const event = (name: string, value: unknown): string => `event: ${name}\ndata: ${JSON.stringify(value)}\n\n`
 
 /** Returns a key that changes whenever the history changes. */
-function historyKeyOf({ log, statements, acceptances, directives, roots, history }: Peer): string {
+function historyKeyOf({ log, statements, acceptances, directives, roots, history }: PeerQueries): string {
   const commands = [
     statements.digest,
     acceptances.length,

@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
-import type { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import type { RescueWish } from '../../../src/overlay/protocol/turn.ts'
 import { removeFile } from '../../base/files/removed-trees.ts'
 import { readJson, writeJson } from '../../peer/store/adoption-directory.ts'
@@ -30,14 +30,14 @@ type Outcome = RescueResponse['outcome']
 
 export class RescueRequests {
   readonly #directory: string
-  readonly #core: Peer
+  readonly #core: PeerQueries
   readonly #guard: Guard
   /** The present response to each request that is in progress. */
   readonly #responses = new Map<string, RescueResponse>()
   /** The newest request for each object. It takes the place of an earlier one, whose command may have been killed. */
   readonly #newest = new Map<string, string>()
 
-  constructor(data: string, core: Peer, guard: Guard) {
+  constructor(data: string, core: PeerQueries, guard: Guard) {
     this.#directory = join(data, RESCUE_FILES.requests)
     this.#core = core
     this.#guard = guard

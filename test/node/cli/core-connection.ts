@@ -80,9 +80,9 @@ export class CoreConnection {
   upgrade(
     change: Partial<Manifest['classes'][number]> = {},
     replaces: number[] = [],
-    bundle: Uint8Array = new Uint8Array([this.peer.log.head.version])
+    bundle: Uint8Array = new Uint8Array([this.peer.queries.log.head.version])
   ): string {
-    const { log } = this.peer
+    const { log } = this.peer.queries
     const version = log.head.version + 1
     const [first] = testManifest(log.fleet).classes
     const from = version === 1 ? null : 'IntSet'
@@ -105,7 +105,7 @@ export class CoreConnection {
   /** Delivers the record of another peer. */
   hear(n: number, said: Partial<PeerRecord>, annex?: AnnexFields): string {
     const signing = authority(this.#fleet.trust, seedOf(n))
-    const head = { version: 0, hash: this.peer.log.fleet }
+    const head = { version: 0, hash: this.peer.queries.log.fleet }
     const known = { format: 1 as const, peer: signing.peer, incarnation: 1, counter: 1, head, group: 'g', labels: {} }
     const record = {
       ...known,
@@ -150,15 +150,15 @@ export class CoreConnection {
 
   status(): Status {
     const status = statusOf({
-      peer: this.peer,
-      tally: this.#progress.of(this.peer),
-      now: this.peer.timeAt(this.now),
+      peer: this.peer.queries,
+      tally: this.#progress.of(this.peer.queries),
+      now: this.peer.queries.timeAt(this.now),
       release: '0',
       http: null,
       sandbox: { bwrap: null, reason: '', fix: '' } as never,
       problems: [],
       joined: true,
-      isUnreachable: (peer) => this.unreachable.has(peer) || this.peer.neighbours.isUnreachable(peer),
+      isUnreachable: (peer) => this.unreachable.has(peer) || this.peer.queries.neighbours.isUnreachable(peer),
       failure: () => undefined,
       rollbackIn: () => undefined,
       alarms: [],
@@ -178,9 +178,9 @@ export class CoreConnection {
   connect = async (): Promise<Connection> => ({
     status: async () => this.status(),
     keptData: async () => null,
-    history: async () => JSON.parse(JSON.stringify(historyOf(this.peer))),
-    signed: async () => signedIn(this.peer),
-    trust: async () => openTrust(encodeRoots(this.peer.roots.trust as Trust)),
+    history: async () => JSON.parse(JSON.stringify(historyOf(this.peer.queries))),
+    signed: async () => signedIn(this.peer.queries),
+    trust: async () => openTrust(encodeRoots(this.peer.queries.roots.trust as Trust)),
     injectStatement: async (bytes) => this.inject('statement', bytes),
     injectAcceptance: async (bytes) => this.inject('acceptance', bytes),
     injectDirective: async (bytes) => this.inject('directive', bytes),
@@ -192,7 +192,7 @@ export class CoreConnection {
     upgrade: async (hash) => {
       const bundle = this.#bundles.get(hash)
       if (bundle === undefined) throw new Refusal('WrongBundle', 'no peer has this bundle')
-      return { envelope: parseEntry(this.peer.log.get(hash)!.bytes), piece: async () => bundle }
+      return { envelope: parseEntry(this.peer.queries.log.get(hash)!.bytes), piece: async () => bundle }
     },
     lock: () => Promise.reject(new Error('these tests do not lock')),
     testNotification: () => Promise.reject(new Error('these tests do not notify')),

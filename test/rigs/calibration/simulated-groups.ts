@@ -50,7 +50,7 @@ export function simulateGroups(peers: number, seed: number, times: HostTimes): T
     applyFault(simulator, { atMs: kernel.now, what: 'partition', cells }, 0)
   }
   const groupAt = (first: number): Group => ({
-    look: (member) => Object.values(machines[first + member]!.peer?.versionVector ?? {})[0],
+    look: (member) => Object.values(machines[first + member]!.peer?.queries.versionVector ?? {})[0],
     crash: (member, forMs) => {
       const [least, most] = times.start
       const downMs = forMs + least + (most - least) * machines[first]!.random.fraction()

@@ -72,24 +72,27 @@ export class SimulatedDaemon extends RecordedPeer {
     this.#startedAtMs = machine.kernel.now
     const now = (): number => machine.clockMs
     const since = new Date(now()).toISOString()
-    const findSettings = () => [...findUnreversed(this), ...groupProblems(this, '--group', machine.init.group)]
+    const findSettings = () => [
+      ...findUnreversed(this.queries),
+      ...groupProblems(this.queries, '--group', machine.init.group)
+    ]
     const listSettings = () => findSettings().map((one) => fromSetting({ ...one, since }))
-    this.#problems = new OwnProblems(now, listSettings, (object) => this.removed.has(object))
-    this.#problems.add(() => findPostponed(this))
-    this.#problems.add(() => findLostBundles(this))
+    this.#problems = new OwnProblems(now, listSettings, (object) => this.queries.removed.has(object))
+    this.#problems.add(() => findPostponed(this.queries))
+    this.#problems.add(() => findLostBundles(this.queries))
     this.#problems.add(() => {
       const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }
-      return findUnitProblems(OBJECT, unit, this.turn?.held !== undefined, now())
+      return findUnitProblems(OBJECT, unit, this.queries.turn?.held !== undefined, now())
     })
     const withheldRestart = { canProbe: false, isReady: true, reason: 'the "alive" hook fails' }
     const processOf = () => (host.doHooksDisagree() ? { withheldRestart } : undefined)
-    const troubles = new ServerTroubles({ core: this, processOf, stored: {}, store: () => undefined, now })
+    const troubles = new ServerTroubles({ core: this.queries, processOf, stored: {}, store: () => undefined, now })
     this.#problems.add(() => troubles.problems())
     const commit = ({ put }: Persist): void => {
       for (const [key, value] of put) machine.disk.set(key, value)
     }
     this.#annex = new OwnAnnex({
-      ...{ core: this, store: { commit }, snapshot: machine.disk, log: SILENT, now },
+      ...{ core: this.queries, store: { commit }, snapshot: machine.disk, log: SILENT, now },
       post: (event) => this.#post(0, event),
       faults: () => this.#problems.faults()
     })
@@ -99,10 +102,10 @@ export class SimulatedDaemon extends RecordedPeer {
     const { disk } = this.#host.machine
     const counted = disk.get(RESTARTS)
     if (event.type === 'died') this.#annex.onDied(event)
-    const head = this.log.head.version
+    const head = this.queries.log.head.version
     const effects = super.step(this.#withDataChange(event), now)
     this.#host.onStep?.(event, effects, head)
-    if (event.type === 'unpacked' || this.log.head.version !== head) this.#postCorrected()
+    if (event.type === 'unpacked' || this.queries.log.head.version !== head) this.#postCorrected()
     const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
     if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
@@ -124,7 +127,7 @@ export class SimulatedDaemon extends RecordedPeer {
   }
 
   #postCorrected(): void {
-    for (const event of listCorrected(this, (manifest) => this.#host.recordIn?.(manifest))) this.#post(0, event)
+    for (const event of listCorrected(this.queries, (manifest) => this.#host.recordIn?.(manifest))) this.#post(0, event)
   }
 
   status(): Status {
@@ -132,10 +135,10 @@ export class SimulatedDaemon extends RecordedPeer {
     // A status signs the pending record, and the replay for M76 has to do that at the same moment.
     this.sign()
     return statusOf({
-      peer: this,
+      peer: this.queries,
       now: machine.clockMs,
       upMs: machine.kernel.now - this.#startedAtMs,
-      tally: new RolloutProgress((peer) => this.neighbours.isUnreachable(peer)).of(this),
+      tally: new RolloutProgress((peer) => this.queries.neighbours.isUnreachable(peer)).of(this.queries),
       problems: this.#problems.current(),
       rollbackIn: ({ content }) => (hasRollback(content.version) ? '' : null),
       ...(recordIn && { recordIn }),
@@ -153,7 +156,7 @@ export class SimulatedDaemon extends RecordedPeer {
     if (request.step === 'read')
       this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
     if (request.step === 'read' || request.step === 'cancel') return
-    const { version } = this.log.chain.find(({ hash }) => hash === entry)!
+    const { version } = this.queries.log.chain.find(({ hash }) => hash === entry)!
     if (request.step === 'compare') return this.#compare(event, version)
     const hasSandbox = this.#host.withoutSandbox === undefined
     // Every other release changes the data.

@@ -82,7 +82,7 @@ export class HaltLaw {
     const { journal, episode } = this.#site
     const service = episode.service === 'class' ? 'class' : 'server'
     journal.meet(`S58: a peer has restarted since it knew of the halt of a ${service}`)
-    const { standing } = (machine.peer as Peer).standings.judge(OBJECT, { version })
+    const { standing } = (machine.peer as Peer).queries.standings.judge(OBJECT, { version })
     if (standing === 'faulty') return
     journal.report('S58', `${machine.id} calls version ${version} ${standing}, whose halt it knew before its restart`)
   }

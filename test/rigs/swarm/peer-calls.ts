@@ -59,7 +59,7 @@ export class PeerCalls {
 
   #judge(machine: Machine, members: readonly Machine[]): void {
     const { cluster, journal, newest } = this.#site
-    for (const { version } of (machine.peer as Peer).annexOf(machine.id).codeFaults ?? []) {
+    for (const { version } of (machine.peer as Peer).queries.annexOf(machine.id).codeFaults ?? []) {
       this.#found.add(version)
       if (cluster.codes.get(version)?.failsPeers === undefined)
         journal.report('S68', `${machine.id} blames version ${version}, whose calls fail as they always have`)

@@ -42,17 +42,22 @@ export function playRemoval(site: Site, commands: Commands, take: (deed: Deed) =
 function findDefect({ cluster, fleet, runner, episode, leftDown }: Site, node: number): string | undefined {
   const daemonOf = (index: number) => fleet.machines[index]!.peer as SimulatedDaemon | undefined
   const daemon = daemonOf(node)
-  if (daemon === undefined || daemon.isAway) return undefined
-  if (!daemon.removed.has(OBJECT)) {
+  if (daemon === undefined || daemon.queries.isAway) return undefined
+  if (!daemon.queries.removed.has(OBJECT)) {
     const isInformed = cluster.members.some(
-      (other) => daemonOf(other.node)?.removed.has(OBJECT) && daemon.neighbours.has(peerName(other.node))
+      (other) =>
+        daemonOf(other.node)?.queries.removed.has(OBJECT) && daemon.queries.neighbours.has(peerName(other.node))
     )
     return isInformed ? 'has not learned of the removal from its neighbours' : undefined
   }
-  if (daemon.objects.size > 0 || daemon.annexOf(daemon.id).removing !== undefined) return 'has not ended the service'
+  if (daemon.queries.objects.size > 0 || daemon.queries.annexOf(daemon.queries.id).removing !== undefined)
+    return 'has not ended the service'
   if (episode.service !== 'unit' && cluster.members[node]!.process !== undefined) return 'still runs the server'
   if (runner.isLeftStopped(node) && !leftDown.has(node)) return 'has left its unit stopped without saying so'
-  if (daemon.outage?.stage !== 'working' && (daemon.outage !== undefined || daemon.permit.holding))
+  if (
+    daemon.queries.outage?.stage !== 'working' &&
+    (daemon.queries.outage !== undefined || daemon.queries.permit.holding)
+  )
     return 'keeps its outage or its permit'
   const { fleetProblems = [], forecast } = daemon.status()
   const problem = fleetProblems.find(({ subject }) => (subject.object ?? subject.version) !== undefined)

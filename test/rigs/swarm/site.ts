@@ -102,7 +102,7 @@ export class Site {
   #judgeReplicas(): void {
     if (!this.cluster.isPrimaryAway) return
     for (const { node } of this.cluster.listed.slice(1)) {
-      const record = (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined)?.versionVector[OBJECT]
+      const record = (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined)?.queries.versionVector[OBJECT]
       if (record?.serving === false && record.version > 0 && record.reason !== '' && record.why === undefined)
         this.journal.report('law 3', `${peerName(node)} reports a fault during the planned stop of its primary`)
     }

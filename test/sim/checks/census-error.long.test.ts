@@ -33,7 +33,7 @@ describe('the census of a simulated fleet (SPEC O21 to O24)', () => {
       )
       const peers = machines.flatMap(({ up, peer }) => (up ? [peer as Peer] : []))
       const readings = peers.map((peer) =>
-        [1, 2].map((version) => peer.census.read(world.entries[version - 1]!, 'Thingv1', peer.now))
+        [1, 2].map((version) => peer.queries.census.read(world.entries[version - 1]!, 'Thingv1', peer.queries.now))
       )
       const whole = readings.filter(([first]) => first !== undefined)
       const errors = whole.flatMap((pair) => pair.map((one, at) => (one!.run - truth[at]!) / PEERS))

@@ -146,10 +146,10 @@ describe('sim/fleet/simulator', () => {
     assert.ok(known.least >= 1 && known.deviation < 2 * Math.sqrt(known.mean), shape)
     const departed = new Set(gone.map((node) => fleet!.machines[node]!.id))
     const remembered = fleet!.machines.flatMap(({ up, peer }) =>
-      up ? [...(peer as Peer).view.all()].filter(({ record }) => departed.has(record.peer)) : []
+      up ? [...(peer as Peer).queries.view.all()].filter(({ record }) => departed.has(record.peer)) : []
     )
     const wandering = fleet!.machines.flatMap(({ up, peer }) =>
-      up ? [...(peer as Peer).membership.passive.peers()].filter((one) => departed.has(one)) : []
+      up ? [...(peer as Peer).queries.membership.passive.peers()].filter((one) => departed.has(one)) : []
     )
     assert.deepEqual([remembered.length, wandering.length], [0, 0])
   }).timeout(120_000)

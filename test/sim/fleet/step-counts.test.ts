@@ -62,7 +62,7 @@ describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O21)'
         simulator.machines.reduce((sum, { record }, at) => sum + record!.counter - counters[at]!, 0) / PEERS
       assert.ok(signed < 3, `${signed} records signed, where each peer went through eight phases`)
       for (const { id, peer } of simulator.machines) {
-        const own = (peer as Peer).records().find((record) => record.peer === id)!
+        const own = (peer as Peer).queries.records().find((record) => record.peer === id)!
         assert.equal(own.objects['Thingv1']!.version, 2, 'what the peer itself reads is as of now')
       }
       count(8 * HOUR)
@@ -94,7 +94,7 @@ describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O21)'
     assert.ok(simulator.world.statements.some(({ body }) => body.what === 'forget'))
     for (let ms = 3 * MINUTE; ms < 4 * MINUTE; ms += 250) {
       simulator.advance(ms)
-      for (const { objects, peer } of simulator.machines) assert.equal(objects, (peer as Peer).versionVector)
+      for (const { objects, peer } of simulator.machines) assert.equal(objects, (peer as Peer).queries.versionVector)
     }
   })
 })

@@ -3,6 +3,7 @@ import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { formedGraph } from '../../../sim/network/initial-graph.ts'
 import { type Scenario, scenario } from '../../../sim/scenario.ts'
 import { Peer } from '../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { Generator } from '../../../src/prng.ts'
 
@@ -28,8 +29,8 @@ const later = { ...install, atMs: 2 * 3_600_000 }
 
 /** What peers know of each other. */
 function factsOf({ machines, world }: Simulator) {
-  const peers = machines.flatMap(({ peer }) => (peer instanceof Peer ? [peer] : []))
-  const mean = (of: (peer: Peer) => number) => peers.reduce((sum, peer) => sum + of(peer), 0) / peers.length
+  const peers = machines.flatMap(({ peer }) => (peer instanceof Peer ? [peer.queries] : []))
+  const mean = (of: (peer: PeerQueries) => number) => peers.reduce((sum, peer) => sum + of(peer), 0) / peers.length
   const [entry] = world.entries
   return {
     neighbours: peers.map(({ neighbours }) => [...neighbours.all()].sort()),
@@ -71,14 +72,15 @@ describe('sim/fleet/warm-start', () => {
     assert.ok(simulator.network.sent < 200 * 32, `${simulator.network.sent / 200} messages a peer`)
     for (const { host, peer, id } of simulator.machines) {
       assert.equal(host.servedVersion('Thingv1'), 1)
-      assert.equal([...(peer?.neighbours?.all() ?? [])].length, 8, id)
+      assert.equal([...(peer?.queries.neighbours?.all() ?? [])].length, 8, id)
     }
     assert.deepEqual(simulator.machines[0]!.record?.objects['Thingv1']?.version, 1)
   })
 
   it('where the graph has too few connections, peers dial others when the run begins', () => {
     const simulator = new Simulator(formed(101), {})
-    const lacking = () => simulator.machines.filter(({ peer }) => [...(peer?.neighbours?.all() ?? [])].length < 8)
+    const lacking = () =>
+      simulator.machines.filter(({ peer }) => [...(peer?.queries.neighbours?.all() ?? [])].length < 8)
     simulator.advance(0)
     assert.equal(lacking().length, 2)
     simulator.advance(10_000)
@@ -112,7 +114,7 @@ describe('sim/fleet/warm-start', () => {
         if (!machine.up) continue
         const beganMs = cameMs.get(machine.index) ?? now
         cameMs.set(machine.index, beganMs)
-        const neighbours = [...(machine.peer?.neighbours?.all() ?? [])]
+        const neighbours = [...(machine.peer?.queries.neighbours?.all() ?? [])]
         const known = new Set([...machine.known()].map(({ peer }) => peer))
         if (neighbours.length === 0 || machine.record?.head.version !== 2 || !neighbours.every((one) => known.has(one)))
           continue

@@ -69,7 +69,7 @@ describe('a peer whose key another process uses (SPEC I9)', () => {
       lone.hear(peer, { counter, group: 'g', permit: { ...permit, holding: false, released, grants: [] } }, peer)
     }
     asks('peer-c', 1, 0)
-    const granted = (): string[] => lone.peer.permit.grants.map(({ holder }) => holder)
+    const granted = (): string[] => lone.peer.queries.permit.grants.map(({ holder }) => holder)
     asks('peer-b', 1, 1)
     assert.deepEqual(granted(), ['peer-b'])
     lone.step({ type: 'annex', fields: { duplicates: ['elsewhere'] } })

@@ -61,6 +61,9 @@ export class PeerNetwork {
   peer(name: string): Peer {
     return this.driver(name).peer
   }
+  get ids(): string[] {
+    return this.peers.map(({ queries }) => queries.id)
+  }
   get peers(): Peer[] {
     return [...this.#members.values()].map(({ driver }) => driver.peer)
   }
@@ -73,7 +76,7 @@ export class PeerNetwork {
     return this.signedAnnex(at, of)?.annex
   }
   signedAnnex(at: string, of: string): SignedAnnex | undefined {
-    return this.peer(at).view.annexes.get(of)
+    return this.peer(at).queries.view.annexes.get(of)
   }
 
   /** Lets two peers reach each other, and tells the first one of the second. */

@@ -15,7 +15,7 @@ describe('injections', () => {
   it('T7: a pause that was lifted is refused, and a new one counts', () => {
     const lone = new LonePeer()
     lone.state({ what: 'pause', target: null })
-    const [pause] = lone.peer.statements.all()
+    const [pause] = lone.peer.queries.statements.all()
     const again = () => lone.step({ type: 'inject', request: 7, topic: 'statement', bytes: pause!.bytes })
     const answer = () => again().find((effect) => effect.type === 'answer')!
     assert.match(answer().text, / was known here already/)
@@ -23,7 +23,7 @@ describe('injections', () => {
     assert.deepEqual([answer().ok, answer().refusal], [false, 'Expired'])
     assert.match(answer().text, /lifted/)
     lone.state({ what: 'pause', target: null })
-    assert.equal(lone.peer.statements.pauses('', lone.now).length, 1)
+    assert.equal(lone.peer.queries.statements.pauses('', lone.now).length, 1)
   })
 
   it('T5: an entry is checked without its bundle, and the check changes nothing', () => {
@@ -33,10 +33,10 @@ describe('injections', () => {
     const [first, second] = [1, 2].map(() =>
       world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
     )
-    assert.equal(peer.checkEntry(first!.bytes), first)
-    assert.equal((peer.checkEntry(second!.bytes) as Refusal).code, 'StaleParent')
-    assert.equal(peer.log.size, 0)
-    lone.state({ what: 'leave', peer: peer.id })
-    assert.equal((peer.checkEntry(first!.bytes) as Refusal).code, 'Unreachable')
+    assert.equal(peer.queries.checkEntry(first!.bytes), first)
+    assert.equal((peer.queries.checkEntry(second!.bytes) as Refusal).code, 'StaleParent')
+    assert.equal(peer.queries.log.size, 0)
+    lone.state({ what: 'leave', peer: peer.queries.id })
+    assert.equal((peer.queries.checkEntry(first!.bytes) as Refusal).code, 'Unreachable')
   })
 })

@@ -44,7 +44,7 @@ export class Transcript {
 
   #write(name: string, event: Event, effects: readonly Effect[]): void {
     const lines = effects.flatMap((effect) => this.#describeEffect(name, effect)).map((line) => `-> ${line}`)
-    const { reason } = this.#network.peer(name).versionVector[OBJECT]!
+    const { reason } = this.#network.peer(name).queries.versionVector[OBJECT]!
     if (this.#isNew(name, 'reason', reason) && reason !== '') lines.push(`status: ${reason}`)
     if (lines.length === 0 && event.type !== 'connected' && event.type !== 'disconnected') return
     const seconds = ((this.#network.now - this.#startedAt) / 1000).toFixed(3).padStart(7)

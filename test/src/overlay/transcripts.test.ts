@@ -20,7 +20,7 @@ const MINUTE_MS = 60_000
 describe('transcripts of Peer.step', () => {
   let network: PeerNetwork
   let transcript: Transcript
-  const versions = () => network.peers.map((peer) => peer.versionVector[OBJECT]!.version)
+  const versions = () => network.peers.map((peer) => peer.queries.versionVector[OBJECT]!.version)
 
   beforeEach(() => {
     network = new PeerNetwork()
@@ -66,7 +66,7 @@ describe('transcripts of Peer.step', () => {
     network.run(10 * MINUTE_MS)
     transcript.say('Ten minutes have passed. Nothing changes until an operator retries, aborts or replaces version 2.')
     assert.deepEqual(versions(), [1, 1, 1])
-    assert.equal(network.peers.filter((peer) => peer.versionVector[OBJECT]!.failed.length > 0).length, 1)
+    assert.equal(network.peers.filter((peer) => peer.queries.versionVector[OBJECT]!.failed.length > 0).length, 1)
     compareWith('failed-canary.txt')
   })
 

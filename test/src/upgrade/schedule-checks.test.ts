@@ -89,7 +89,7 @@ describe('schedules from a later release (SPEC S45)', () => {
     peer.step({ type: 'unpacked', bundle: entry.manifest.bundle.sha256, ok: true, reason: '' })
     return peer
   }
-  const reason = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.reason
+  const reason = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)!.reason
 
   it('an unknown condition blocks the upgrade, even inside `not` and `any`, and the reason names it and the fix', () => {
     for (const when of [TIDE, { kind: 'not', of: TIDE }, { kind: 'any', of: [TIDE, { kind: 'immediately' }] }]) {

@@ -4,7 +4,7 @@
  */
 import { attempt, CallError, notExecuted, Refusal } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../../../src/overlay/rollout/hosted-objects.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../../src/remedy.ts'
@@ -35,7 +35,7 @@ const HOUR_MS = 3_600_000
 const ADOPTION_RETRY_MS = 200
 
 export interface IncomingCallsInit {
-  peer: Peer
+  peer: PeerQueries
   authorization: CallerAuthorization
   objects: Pick<ObjectSupervisor, 'call'>
   changes: PeerChanges
@@ -288,11 +288,11 @@ const ADMIT_FLAGS: Record<Ticket['as'], string[]> = { member: [], operator: ['--
 
 /** Checks the tickets of callers and operators in a private fleet (SPEC A7, A8). In an open fleet every client is accepted. */
 export class CallerAuthorization {
-  readonly #peer: Peer
+  readonly #peer: PeerQueries
   /** The newest accepted ticket of each operator, ordered from the least to the most recently active operator. */
   readonly #operators = new Map<string, Ticket>()
 
-  constructor(peer: Peer) {
+  constructor(peer: PeerQueries) {
     this.#peer = peer
   }
 

@@ -2,7 +2,7 @@
 
 import type { Logger } from 'pino'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { formatRemedy, option, step } from '../../../../src/remedy.ts'
@@ -24,7 +24,7 @@ import type { PeerChanges } from '../peer-changes.ts'
 import { candidates } from './service-directory.ts'
 
 export interface LocalityInit {
-  core: Peer
+  core: PeerQueries
   group: string | null
   bundles: Pick<Bundles, 'textIn'>
   changes: Pick<PeerChanges, 'steps'>

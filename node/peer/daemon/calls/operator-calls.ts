@@ -5,7 +5,7 @@
  * A program may hold an operator's ticket and call at a high rate. The first call of a method is therefore logged at once, before
  * it runs, and the calls that follow within a minute are logged as one line with their count.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { ReceivedCall } from '../../../base/encoding/call.ts'
 import type { CallerAuthorization } from './incoming-calls.ts'
 
@@ -20,7 +20,7 @@ interface Calls {
 }
 
 export interface OperatorCallsInit {
-  core: Pick<Peer, 'resolve'>
+  core: Pick<PeerQueries, 'resolve'>
   authorization: Pick<CallerAuthorization, 'identity'>
   log: { info(fields: Calls, message: string): void }
 }

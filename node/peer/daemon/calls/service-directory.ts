@@ -1,6 +1,6 @@
 /** Looks up which peers host a class and which versions they serve, using the records that this peer holds. */
 import { Refusal } from '../../../../src/errors.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { hasLeft, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import type { CallTarget } from '../../../../src/versions/author-api.ts'
@@ -9,7 +9,7 @@ import { absence, type KnownClass } from '../../calls/router.ts'
 
 /** Returns the peers that match `to` and host the class, including this peer. A version counts as served if a call would start it. */
 export function candidates(
-  peer: Peer,
+  peer: PeerQueries,
   className: string,
   version: number,
   to: NonNullable<CallTarget['to']>
@@ -41,7 +41,7 @@ export function candidates(
 }
 
 /** Returns the members that have a name. A reinstalled host keeps its name, so peers that are no longer members do not count. */
-export const peersNamed = (peer: Peer, name: string): string[] =>
+export const peersNamed = (peer: PeerQueries, name: string): string[] =>
   peer.view
     .all()
     .filter(({ record }) => peer.annexOf(record.peer).name === name)
@@ -53,7 +53,11 @@ export const peersNamed = (peer: Peer, name: string): string[] =>
  * the state is being returned to a service. In both cases, calls wait on this peer. Each peer may have its own state, so writes
  * that were sent elsewhere would be missing on this peer.
  */
-function pendingLocalCandidate(peer: Peer, object: string, to: NonNullable<CallTarget['to']>): Candidate | undefined {
+function pendingLocalCandidate(
+  peer: PeerQueries,
+  object: string,
+  to: NonNullable<CallTarget['to']>
+): Candidate | undefined {
   const isAddressed = to === 'any' || ('peer' in to && to.peer === peer.id)
   const hosted = peer.objects.get(object)
   const isReturned = peer.adoptions.get(object)?.step === 'returned'
@@ -66,7 +70,7 @@ function pendingLocalCandidate(peer: Peer, object: string, to: NonNullable<CallT
  * Returns true if another member of this peer's group serves the object. Reachability is checked, since dead members keep their
  * records.
  */
-export function isServedElsewhere(peer: Peer, object: string, reachable: (peer: string) => boolean): boolean {
+export function isServedElsewhere(peer: PeerQueries, object: string, reachable: (peer: string) => boolean): boolean {
   const group = peer.view.get(peer.id)?.group
   if (group === undefined || group === null) return false
   const serves = (record: PeerRecord): boolean =>
@@ -75,35 +79,35 @@ export function isServedElsewhere(peer: Peer, object: string, reachable: (peer: 
 }
 
 /** Returns true if a call with an unknown outcome may be retried, because its method is an observer or is declared idempotent. */
-export function isRepeatable(peer: Peer, className: string, version: number, method: string): boolean {
+export function isRepeatable(peer: PeerQueries, className: string, version: number, method: string): boolean {
   const declared = peer.resolve(className, version)?.upgrade.interface.methods[method]
   return declared?.kind === 'observer' || declared?.idempotent === true
 }
 
 /** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class. */
-export function entryOf(peer: Peer, className: string, version: number): string | undefined {
+export function entryOf(peer: PeerQueries, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)
 }
 
 /** Whether a class belongs to a removed service. The version need not exist. */
-export const isRemoved = (peer: Peer, className: string, version: number): boolean =>
+export const isRemoved = (peer: PeerQueries, className: string, version: number): boolean =>
   peer.removed.size > 0 &&
   peer.removed.has(peer.resolve(className, version)?.object ?? peer.log.schema.lineageOf(className) ?? className)
 
 /** Returns all versions of all classes, in the order of the upgrade log. */
-export const knownClasses = ({ log }: Peer): KnownClass[] =>
+export const knownClasses = ({ log }: PeerQueries): KnownClass[] =>
   log.chain.flatMap(({ version, manifest }) =>
     manifest.classes.map(({ to }) => ({ name: to, version, object: log.schema.find(to, version)?.object ?? to }))
   )
 
 /** Explains why a class can never exist at this version. Returns undefined if it may exist, for example on another branch of the log. */
-export function absenceOf(peer: Peer, className: string, version: number): string | undefined {
+export function absenceOf(peer: PeerQueries, className: string, version: number): string | undefined {
   if (peer.log.fork.length > 0 || peer.resolve(className, version) !== undefined) return undefined
   return absence(className, version, knownClasses(peer))
 }
 
 /** Returns the object that a class and version refer to, with all its versions on that branch of the upgrade log. */
-export function versionsOf(peer: Peer, className: string, version: number) {
+export function versionsOf(peer: PeerQueries, className: string, version: number) {
   const found = peer.resolve(className, version)
   if (found === undefined) return undefined
   const { object, entry } = found
@@ -114,13 +118,17 @@ export function versionsOf(peer: Peer, className: string, version: number) {
  * Returns true if callers may still run the past simulation objects of a version. The retirement of that version or of a later
  * version can forbid callers to run them (SPEC G2, R6).
  */
-export function mayHostForCaller({ statements }: Peer, versions: readonly LineageVersion[], version: number): boolean {
+export function mayHostForCaller(
+  { statements }: PeerQueries,
+  versions: readonly LineageVersion[],
+  version: number
+): boolean {
   const retirements = versions.filter((one) => one.version >= version).map((one) => statements.retired(one.entry.hash))
   return retirements.every((one) => one?.body.what !== 'retire' || one.body.callers)
 }
 
 /** Returns the signed bytes of an upgrade. @throws Refusal Usage */
-export function heldEntry({ log }: Peer, hash: string): Uint8Array {
+export function heldEntry({ log }: PeerQueries, hash: string): Uint8Array {
   const found = log.get(hash)
   if (found !== undefined) return found.bytes
   throw new Refusal('Usage', `upgrade ${hash.slice(0, 16)} is not known here`, { fix: 'ask another peer' })

@@ -5,7 +5,7 @@
 
 import type { Logger } from 'pino'
 import { attempt, Refusal } from '../../../../src/errors.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import type { Problem } from '../../config/setting-problems.ts'
@@ -69,7 +69,7 @@ export class Dials {
 const withPeer = (address: string, peer: string): string => `${withoutPeer(address)}/p2p/${peer}`
 
 export interface BootstrapInit {
-  core: Peer
+  core: PeerQueries
   /** The addresses as the operator wrote them, each ending in `/p2p/PEER`. */
   addresses: readonly string[]
   /** The flag, environment variable or configuration line that the addresses come from. */
@@ -235,7 +235,7 @@ export class Bootstrap {
 }
 
 export interface JoiningInit {
-  core: Peer
+  core: PeerQueries
   bootstrap: Bootstrap
   store: Pick<Store, 'commit'>
   /** Whether the peer had joined its fleet before this start. */

@@ -3,7 +3,7 @@
  * all its messages. It is connected, so it does not count as unreachable, but it never learns that it was accepted as a
  * neighbour, and keeps asking.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Message } from '../../../../src/overlay/protocol/messages.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
 
@@ -15,7 +15,7 @@ const MAX_AHEAD_MS = 5 * 60_000
 const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'want'])
 
 export class DeafNeighbours {
-  readonly #core: Pick<Peer, 'neighbours' | 'view' | 'annexOf'>
+  readonly #core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf'>
   readonly #now: () => number
   /**
    * How often each peer has asked to become a neighbour since it last sent anything else. Its name is kept too, because the annex
@@ -24,7 +24,7 @@ export class DeafNeighbours {
   readonly #askers = new Map<string, { requests: number; name: string | undefined }>()
 
   /** @param now returns the wall-clock time in milliseconds */
-  constructor(core: Pick<Peer, 'neighbours' | 'view' | 'annexOf'>, now: () => number) {
+  constructor(core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf'>, now: () => number) {
     this.#core = core
     this.#now = now
   }

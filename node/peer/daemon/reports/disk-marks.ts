@@ -9,7 +9,7 @@
  *
  * Peers of earlier releases do not remember marks, so a peer that has only such neighbours cannot learn this from them.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
 import { type DiskMark, MAX_FORGOTTEN, MAX_GAPS } from '../../../../src/overlay/protocol/annex-reports.ts'
 
@@ -26,7 +26,7 @@ export interface StoredMarks {
 }
 
 export interface DiskMarksInit {
-  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'duplicates'>
+  core: Pick<PeerQueries, 'id' | 'neighbours' | 'view' | 'annexOf' | 'duplicates'>
   stored: StoredMarks | undefined
   /** When the operator was last told of a restore, or 0. */
   restoredAt: number

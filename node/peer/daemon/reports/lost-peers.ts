@@ -15,7 +15,7 @@
  * record does not show a new version in time (SPEC S53).
  */
 import { hash } from 'node:crypto'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../../../src/overlay/protocol/annex.ts'
 import { hasIndependentHosts } from '../../../../src/upgrade/application/independent-hosts.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
@@ -27,7 +27,7 @@ import { shortened } from '../../../../src/waiting-times.ts'
 const REFUTATION_MS = 20_000
 
 export interface LostPeersInit {
-  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone' | 'isRemembered' | 'log'>
+  core: Pick<PeerQueries, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone' | 'isRemembered' | 'log'>
   /** The claims that this peer made before its restart. */
   stored: readonly LostPeer[]
   /** Returns the current time in milliseconds. */

@@ -4,7 +4,7 @@
  * older versions are therefore published in the annex.
  */
 import { HOUR_MS } from '../../../../src/overlay/gossip/census-line.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { MAX_OLD_CALLS, type OldCall } from '../../../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { OwnAnnex } from './own-annex.ts'
@@ -13,7 +13,7 @@ import type { OwnAnnex } from './own-annex.ts'
 const LAST_CALLS = 'lastCalls'
 
 export interface OldCallsInit {
-  core: Pick<Peer, 'census' | 'log' | 'now'>
+  core: Pick<PeerQueries, 'census' | 'log' | 'now'>
   annex: Pick<OwnAnnex, 'remember'>
   /** The contents of the store at startup. */
   snapshot: ReadonlyMap<string, unknown>

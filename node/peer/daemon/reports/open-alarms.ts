@@ -2,7 +2,7 @@
  * Decides which alarms are still problems (SPEC C50). An alarm about a state lasts exactly as long as that state. Only an alarm
  * about a past event ends with time. Other alarms are not problems of their own, because the status derives those from the records.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { AlarmName, AlarmSubject } from '../../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST } from '../../../../src/remedy.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
@@ -10,7 +10,7 @@ import type { OwnProblem } from '../../status/problems/kinds.ts'
 /** An alarm about a past event counts as a problem for this long. */
 const EVENT_MS = 3_600_000
 
-type Lasts = (core: Peer, about: AlarmSubject, ageMs: number) => boolean
+type Lasts = (core: PeerQueries, about: AlarmSubject, ageMs: number) => boolean
 
 const isRecent: Lasts = (_, __, ageMs) => ageMs < EVENT_MS
 const isBundleMissing: Lasts = ({ pieces }, { bundle, piece }) =>
@@ -41,10 +41,10 @@ interface Raised {
 
 /** Keeps the last alarm of each name and subject until it has ended, so that a flood of other alarms cannot displace it. */
 export class OpenAlarms {
-  readonly #core: Peer
+  readonly #core: PeerQueries
   readonly #open = new Map<string, Raised & { at: number }>()
 
-  constructor(core: Peer) {
+  constructor(core: PeerQueries) {
     this.#core = core
   }
 

@@ -7,7 +7,7 @@ import { hostname } from 'node:os'
 import type { Logger } from 'pino'
 import { attempt as attempted, Refusal } from '../../../../src/errors.ts'
 import { peerNameSchema } from '../../../../src/names.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import {
   type AnnexFields,
   type CrashCause,
@@ -78,7 +78,7 @@ export function roundToStep(count: number): number {
 }
 
 export interface OwnAnnexInit {
-  core: Peer
+  core: PeerQueries
   store: Pick<Store, 'commit'>
   /** The contents of the store at startup. */
   snapshot: ReadonlyMap<string, unknown>

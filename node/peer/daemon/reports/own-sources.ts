@@ -1,6 +1,6 @@
 /** The sources of problems with the peer's host: its settings, its disk, its clock and its alarms (SPEC C50). */
 
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { obstacle } from '../../../base/os/system-errors.ts'
 import {
   FULL_BYTES,
@@ -59,7 +59,7 @@ export function diskSource(directory: string): ProblemSource {
 }
 
 export const clockSource =
-  (core: Pick<Peer, 'clockProblem'>): ProblemSource =>
+  (core: Pick<PeerQueries, 'clockProblem'>): ProblemSource =>
   () => {
     const quote = core.clockProblem
     return quote === undefined ? [] : [{ kind: 'clock', subject: {}, severity: 'bad', facts: {}, quote }]

@@ -1,9 +1,9 @@
 /** Logs the beginning and the end of each planned stop, so that the logs of a group show which member was down when, and why. */
 import type { Logger } from 'pino'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 
 /** Returns a function to be called after each step of the core. A stop that a restarted peer resumes is logged again. */
-export function createStopLogger(core: Peer, log: Pick<Logger, 'info'>, now: () => number): () => void {
+export function createStopLogger(core: PeerQueries, log: Pick<Logger, 'info'>, now: () => number): () => void {
   let open: { stage: string; stop: { object: string | undefined }; beganAt: number } | undefined
   return () => {
     const record = core.outage

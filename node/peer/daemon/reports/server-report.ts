@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { withFix } from '../../../../src/remedy.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { Problem } from '../../config/setting-problems.ts'
@@ -15,7 +15,7 @@ import { SERVERS_FILE as FILE, type ServerReport } from '../../status/report-fil
 import { ReportFile } from '../../status/report-files/report-file.ts'
 
 /** Returns a function that updates the file, to be called after each step of the core. A peer that has never had a server writes no file. */
-export function createServerReporter(core: Peer, data: string, log: Logger): () => void {
+export function createServerReporter(core: PeerQueries, data: string, log: Logger): () => void {
   const path = join(data, FILE)
   const failed = (error: unknown): void =>
     log.warn({ error }, `${FILE} cannot be written, so "upstart ready" may be out of date`)
@@ -27,7 +27,7 @@ export function createServerReporter(core: Peer, data: string, log: Logger): () 
   }
 }
 
-function buildReport({ objects, log }: Peer): ServerReport {
+function buildReport({ objects, log }: PeerQueries): ServerReport {
   const servers: ServerReport['servers'] = {}
   for (const [name, object] of objects) {
     if (object.server === undefined || object.isElsewhere) continue
@@ -51,7 +51,7 @@ function buildReport({ objects, log }: Peer): ServerReport {
 }
 
 /** Reports the servers that keep running although a `beforeStop` hook may have drained them (SPEC X7). */
-export function* findUnreversed({ objects, log }: Peer): Iterable<Problem> {
+export function* findUnreversed({ objects, log }: PeerQueries): Iterable<Problem> {
   for (const [object, hosted] of objects) {
     const { outage } = hosted.host
     const { version, isReported } = hosted.state.handedOver ?? {}

@@ -1,5 +1,5 @@
 /** The source of the problems of a server that its record does not show: a kill at a stop, a withheld restart and flapping (SPEC X4). */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
 
 /** The store key. The kill usually happens while the peer exits, so only its next run can report it. */
@@ -19,7 +19,7 @@ export interface TroubledProcess {
 export type ServerKills = Record<string, { at: number; reason: string }>
 
 export interface ServerTroublesInit {
-  core: Pick<Peer, 'objects' | 'now'>
+  core: Pick<PeerQueries, 'objects' | 'now'>
   processOf(object: string): object | undefined
   stored: ServerKills
   store(kills: ServerKills): void

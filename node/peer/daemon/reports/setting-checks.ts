@@ -5,7 +5,7 @@ import { isAbsolute } from 'node:path'
 import { memoize } from '../../../../src/caches.ts'
 import { nearest } from '../../../../src/did-you-mean.ts'
 import { attempt, PlacedRefusal, Refusal } from '../../../../src/errors.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../../src/remedy.ts'
 import { parseTicket } from '../../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../../src/trust/ticket.ts'
@@ -27,7 +27,7 @@ const classesOf = memoize(({ lineages }: Schema): string[] => [
   ...new Set([...lineages.values()].flat().map((one) => one.className))
 ])
 
-function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> {
+function unknownClass(core: PeerQueries, name: string): Pick<Problem, 'cause' | 'fix'> {
   const { schema } = core.log
   const known = classesOf(schema).filter((one) => !core.removed.has(schema.lineageOf(one) ?? one))
   const addition = 'inject the upgrade that adds the service'
@@ -40,7 +40,7 @@ function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> 
 }
 
 /** Reports configured classes that the fleet does not have. Nothing is reported before the first upgrade, when no classes exist. */
-export function classProblems(core: Peer, source: string, classes: readonly string[]): Problem[] {
+export function classProblems(core: PeerQueries, source: string, classes: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
   const known = new Set(classesOf(core.log.schema))
   return classes
@@ -56,7 +56,7 @@ export function sandboxProblems(source: string, value: string, sandbox: Sandbox)
 }
 
 /** @param listeners the values of `--gateway` or `--proxy` */
-export function listenerProblems(core: Peer, source: string, listeners: readonly string[]): Problem[] {
+export function listenerProblems(core: PeerQueries, source: string, listeners: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
   return listeners.flatMap((value) => {
     const { class: name, version } = pin(pinnedOf(value)!, (one) => core.log.schema.firstVersionOf(one))
@@ -74,7 +74,7 @@ export function overwriteProblems(source: string, values: readonly string[], pro
 }
 
 function listenerProblem(
-  core: Peer,
+  core: PeerQueries,
   name: string,
   version: number
 ): Pick<Problem, 'cause' | 'fix' | 'fault'> | undefined {
@@ -115,7 +115,7 @@ function listenerProblem(
  * Reports a group without a roster, or a peer that is missing from the roster. Such a peer gets no permits, so its upgrades
  * wait forever.
  */
-export function groupProblems(core: Peer, source: string, group: string | null): Problem[] {
+export function groupProblems(core: PeerQueries, source: string, group: string | null): Problem[] {
   const { statements } = core
   if (group === null || core.leaving !== undefined) return []
   const fault = { kind: 'setting', fields: { group } }
@@ -145,7 +145,7 @@ export function portProblem(source: string, value: string, refusal: Refusal): Pr
 }
 
 /** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It also reports a fault, because clients cannot connect. */
-export function closedListenerProblem(core: Peer, source: string, value: string, refusal: Refusal): Problem {
+export function closedListenerProblem(core: PeerQueries, source: string, value: string, refusal: Refusal): Problem {
   const { class: name } = pinnedOf(value)!
   const object = core.log.schema.lineageOf(name) ?? name
   const fault = {
@@ -161,7 +161,12 @@ export function closedListenerProblem(core: Peer, source: string, value: string,
  * disappear.
  * @param isConfined whether the peer enforces `allowed`
  */
-export function needProblems(core: Peer, source: string, allowed: readonly string[], isConfined: boolean): Problem[] {
+export function needProblems(
+  core: PeerQueries,
+  source: string,
+  allowed: readonly string[],
+  isConfined: boolean
+): Problem[] {
   return [...core.objects].flatMap(([object, { state }]) => {
     const current = state.current?.version ?? 0
     const failed = state.failures.filter(
@@ -208,7 +213,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
   })
 }
 
-function adviseOnNeed(core: Peer, need: string, fix: string): Pick<Problem, 'fix' | 'remedy'> {
+function adviseOnNeed(core: PeerQueries, need: string, fix: string): Pick<Problem, 'fix' | 'remedy'> {
   if (!isManagedSecrets(need)) return { fix }
   const send = step('send the secrets', upstart`secrets FILE --host ${core.annexOf(core.id).name ?? 'HOST'}`)
   return withFix([option('repair', 'if a service file names it', send), option('repair', 'otherwise', step(fix))])
@@ -254,7 +259,7 @@ const networkObstacle = (): Pick<Problem, 'cause' | 'fix'> | undefined =>
  * @param refusing a peer that does not admit this peer, although the ticket looks valid locally
  */
 export function ticketProblem(
-  core: Peer,
+  core: PeerQueries,
   now: number,
   content: string | Refusal,
   refusing: string | undefined
@@ -301,7 +306,7 @@ function isSuperseded(text: string, own: Ticket): boolean {
 }
 
 /** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */
-function validateTicket(core: Peer, text: string): Refusal | undefined {
+function validateTicket(core: PeerQueries, text: string): Refusal | undefined {
   const labels = core.view.get(core.id)?.labels ?? {}
   const objects = Object.keys(core.versionVector)
   const result = attempt(() => checkTicket(core.roots.trust.openTicket(text), { peer: core.id, labels, objects }))

@@ -5,7 +5,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { checkTicket } from '../../../../src/trust/ticket.ts'
@@ -35,7 +35,7 @@ import {
 export interface SettingsMonitorInit {
   /** `sources` holds the origin of each value. It is undefined in a program that embeds a peer. */
   options: Configuration & { sources?: Sources; log: Logger }
-  core: Peer
+  core: PeerQueries
   bootstrap: Pick<Bootstrap, 'tick' | 'problems' | 'configure'>
   joining: Pick<Joining, 'refusing'>
   listening: Pick<Listening, 'problems'>
@@ -181,6 +181,6 @@ export class SettingsMonitor {
   }
 }
 
-function* recordsOfOthers({ view, id }: Peer): Iterable<PeerRecord> {
+function* recordsOfOthers({ view, id }: PeerQueries): Iterable<PeerRecord> {
   for (const { record } of view.all()) if (record.peer !== id) yield record
 }

@@ -1,7 +1,7 @@
 /** Reports the runs of `migrateOnce` in the status, and says which of them keep a release from starting (SPEC L40 to L45). */
 
 import { getOrInsert } from '../../../../src/caches.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { crashesOf } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import type { RunState } from '../../../../src/overlay/protocol/run-facts.ts'
 import type { Run } from '../../../../src/overlay/rollout/applications/run-ledger.ts'
@@ -34,12 +34,12 @@ const OUTER_RUNS = 32
  * Leaves out the middle of a long queue of runs of which nothing is known. A new host has thousands of them until it has the whole
  * upgrade log, and each one waits for all earlier ones.
  */
-function shortenQueue({ runs: ledger }: Peer, runs: readonly Run[]): Run[] {
+function shortenQueue({ runs: ledger }: PeerQueries, runs: readonly Run[]): Run[] {
   const isOuter = (at: number): boolean => at < OUTER_RUNS || at >= runs.length - OUTER_RUNS
   return runs.filter((run, at) => isOuter(at) || ledger!.factOf(run) !== undefined)
 }
 
-function describeRun(asked: Peer, run: Run): RunStatus {
+function describeRun(asked: PeerQueries, run: Run): RunStatus {
   const ledger = asked.runs!
   const { id, object, peer, entry } = run
   const fact = ledger.factOf(run)
@@ -61,7 +61,7 @@ function describeRun(asked: Peer, run: Run): RunStatus {
 }
 
 /** Describes the run that decides whether a release may start. */
-export function describeRunOf(peer: Peer, entry: Entry): Pick<LoggedUpgrade, 'migrateOnce' | 'awaitsRunOf'> {
+export function describeRunOf(peer: PeerQueries, entry: Entry): Pick<LoggedUpgrade, 'migrateOnce' | 'awaitsRunOf'> {
   const ledger = peer.runs
   const needed = entry.manifest.classes.flatMap((upgrade) => ledger?.findNeeded({ upgrade, entry }) ?? [])[0]
   if (ledger === undefined || needed === undefined) return {}
@@ -72,7 +72,7 @@ export function describeRunOf(peer: Peer, entry: Entry): Pick<LoggedUpgrade, 'mi
 }
 
 /** A command that a peer is running is listed even if its run is overridden or its service is removed, so that it can be stopped. */
-export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
+export function describeRuns(peer: PeerQueries): Pick<Status, 'migrationRuns'> {
   const { runs: ledger, removed } = peer
   if (ledger === undefined || ledger.isEmpty) return {}
   const inUse = ledger.open.filter(({ object }) => !removed.has(object))

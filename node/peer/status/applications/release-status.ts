@@ -1,6 +1,6 @@
 /** Reports in the status how versions stand, and what has become of the releases of applications (SPEC L46 to L52). */
 
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { findEarlierRun } from '../../../../src/overlay/rollout/applications/run-waits.ts'
 import { abortOf } from '../../../../src/overlay/rollout/objects/aborts.ts'
@@ -18,14 +18,14 @@ import type { ReleaseStatus } from './run-status.ts'
 const RECENT = 32
 const MAX_FAULTY_HOSTS = 8
 
-function isUnderWay(peer: Peer, object: string, release: LineageVersion): boolean {
+function isUnderWay(peer: PeerQueries, object: string, release: LineageVersion): boolean {
   const { standings } = peer
   if (abortOf(peer, release.entry) !== undefined) return false
   if (standings.judge(object, release).standing === 'faulty') return false
   return keepsItsTurn(standings.of(object), standings.at(object, release))
 }
 
-function describeUnserved(peer: Peer, object: string, release: LineageVersion): ReleaseStatus {
+function describeUnserved(peer: PeerQueries, object: string, release: LineageVersion): ReleaseStatus {
   const { standings } = peer
   const supersededBy = standings.findSuperseding(object, release)
   if (supersededBy !== undefined) return { stage: 'superseded', supersededBy }
@@ -38,7 +38,7 @@ function describeUnserved(peer: Peer, object: string, release: LineageVersion): 
   }
 }
 
-export function describeRelease(peer: Peer, { manifest, version, hash }: Entry): Pick<LoggedUpgrade, 'release'> {
+export function describeRelease(peer: PeerQueries, { manifest, version, hash }: Entry): Pick<LoggedUpgrade, 'release'> {
   const { standings, log } = peer
   if (log.schema.replaced.has(hash)) return {}
   if (findApplicationRole(manifest.classes) === undefined) return {}
@@ -70,7 +70,7 @@ function isRemembered(service: ServiceEvidence, version: number): boolean {
 }
 
 export function describeStanding(
-  { standings, removed }: Peer,
+  { standings, removed }: PeerQueries,
   entry: Entry,
   objects: readonly string[]
 ): Pick<LoggedUpgrade, 'standing' | 'fault'> {
@@ -80,7 +80,10 @@ export function describeStanding(
   return { ...worst, fault: { ...worst.fault, peers: worst.fault.peers.slice(0, MAX_FAULTY_HOSTS) } }
 }
 
-export function describeOutdated({ standings }: Peer, objects: PeerRecord['objects']): Pick<PeerStatus, 'outdatedBy'> {
+export function describeOutdated(
+  { standings }: PeerQueries,
+  objects: PeerRecord['objects']
+): Pick<PeerStatus, 'outdatedBy'> {
   const found = Object.entries(objects).flatMap(([object, { version }]) => {
     const migrated = version === 0 ? undefined : findOutdating(standings.of(object), version)
     return migrated === undefined ? [] : [[object, migrated.version] as const]

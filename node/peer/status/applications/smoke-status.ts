@@ -1,10 +1,13 @@
 /** Reports in the status how the smoke test of a release stands (SPEC L53). */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { hasSmokeTest } from '../../../../src/upgrade/application/smoke-test.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import type { LoggedUpgrade } from '../report/status.ts'
 
-export function describeSmokeTest(peer: Peer, { manifest, version, hash }: Entry): Pick<LoggedUpgrade, 'smokeTest'> {
+export function describeSmokeTest(
+  peer: PeerQueries,
+  { manifest, version, hash }: Entry
+): Pick<LoggedUpgrade, 'smokeTest'> {
   const { log, smokeGate: gate, statements } = peer
   const tested = manifest.classes.find(hasSmokeTest)
   if (tested === undefined || log.schema.replaced.has(hash)) return {}

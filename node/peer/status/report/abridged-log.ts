@@ -4,7 +4,7 @@
  * status does not grow with the years. Every verdict must be the same with and without them.
  */
 import { memoize } from '../../../../src/caches.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { listSharedEntries } from '../../../../src/upgrade/application/shared-code.ts'
 import type { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
@@ -13,7 +13,7 @@ import type { LineageVersion, Schema } from '../../../../src/upgrade/version-sch
 import { isGone } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
-type Known = Pick<Peer, 'log' | 'statements'>
+type Known = Pick<PeerQueries, 'log' | 'statements'>
 type Reported = Pick<Status, 'peers' | 'tally' | 'pauses' | 'directives' | 'migrationRuns'>
 
 /** How many versions of a service are listed before the oldest one that runs. A correction reaches back over up to `MAX_WAYS`. */

@@ -1,12 +1,17 @@
 /** Determines how clients reach each object, so that `upstart doctor` can report a service that no client can reach. */
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { AccessPath } from './status.ts'
 
 /** @param listeners the values of this peer's `--proxy` and `--gateway` */
-export function accessPathOf(peer: Peer, object: string, version: number, listeners: readonly string[]): AccessPath {
+export function accessPathOf(
+  peer: PeerQueries,
+  object: string,
+  version: number,
+  listeners: readonly string[]
+): AccessPath {
   const { schema } = peer.log
   const isOfObject = (className: string): boolean => schema.lineageOf(className) === object
   const upgrade = schema.at(object, version)?.upgrade

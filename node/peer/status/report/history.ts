@@ -1,7 +1,7 @@
 /** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades. */
 
 import type { UpgradeNote } from '../../../../src/overlay/gossip/peer-history.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { DirectiveBody, Statement, StatementBody } from '../../../../src/statements/statement.ts'
 import { finishTarget } from '../../../../src/statements/statement.ts'
 import { signedKindOf } from '../../../../src/trust/trust.ts'
@@ -126,7 +126,7 @@ export interface History {
 }
 
 /** @param maxEntries how many of the newest upgrades are listed */
-export function historyOf(peer: Peer, maxEntries = Number.POSITIVE_INFINITY): History {
+export function historyOf(peer: PeerQueries, maxEntries = Number.POSITIVE_INFINITY): History {
   const { id, log, statements, acceptances, directives, roots, history } = peer
   const listed = [...log.entries()].slice(-maxEntries)
   const receivedAt = (hash: string): string | null => timeOf(history.receivedAt(hash))
@@ -207,7 +207,7 @@ function reported(sorted: readonly Statement[]): Statement[] {
 }
 
 /** Returns all stored entries, and then the operators' commands by sequence. The order is stable, for pagination. */
-export function signedIn({ log, statements, acceptances, directives }: Peer): SignedItem[] {
+export function signedIn({ log, statements, acceptances, directives }: PeerQueries): SignedItem[] {
   const entries = [...log.entries()].map(({ hash, bytes }) => ({
     what: 'upgrade' as const,
     hash,

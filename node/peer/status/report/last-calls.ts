@@ -3,7 +3,7 @@
  * peers restart at once.
  */
 import { countedVersions, HOUR_MS } from '../../../../src/overlay/gossip/census-line.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { MAX_OLD_CALLS } from '../../../../src/overlay/protocol/annex.ts'
 
 /** If a reported time is more than this far ahead of the current time, it must come from a wrong clock and is ignored. */
@@ -17,7 +17,7 @@ const MAX_SKEW_MS = 24 * HOUR_MS
  * their size limit, the oldest version in the census is included too. In that case the result may be later than the real last
  * call, but it is never earlier.
  */
-export function readLastCalls(peer: Peer, object: string): (version: number) => number {
+export function readLastCalls(peer: PeerQueries, object: string): (version: number) => number {
   const { census, log } = peer
   const reports = peer.records().map((record) => peer.annexOf(record.peer).oldCalls ?? [])
   const isComplete = !peer.view.isFull && reports.every(({ length }) => length < MAX_OLD_CALLS)

@@ -2,7 +2,7 @@
  * Reports the directives, and keeps removed services out of the rest of the status (SPEC L30, T18). The problems, the forecast and
  * the dashboard all follow from the status, so none of them needs to know about a peer that has yet to end such a service.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { abbreviateHash, listReceived, NO_FIELDS } from '../../../../src/overlay/protocol/annex.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { type Directive, hostRemovalOf, removedBy, restoreOrderOf } from '../../../../src/statements/statement.ts'
@@ -24,7 +24,7 @@ const BY_OBJECT = [
   ...(['workers', 'workerLabels', 'workerKills', 'untriedPatches', 'frontPages'] as const)
 ] satisfies (keyof PeerStatus)[]
 
-export function withoutRemoved(status: Status, { removed, log }: Peer): Status {
+export function withoutRemoved(status: Status, { removed, log }: PeerQueries): Status {
   if (removed.size === 0) return status
   const isKept = ({ object }: { object?: unknown }): boolean => !removed.has(object as string)
   const pruned = <Value>(byObject: Readonly<Record<string, Value>>): Record<string, Value> =>
@@ -44,14 +44,14 @@ export function withoutRemoved(status: Status, { removed, log }: Peer): Status {
   return { ...status, objects: pruned(status.objects), peers: status.peers.map(prunePeer) }
 }
 
-export function listDirectives(peer: Peer): Pick<Status, 'directives'> {
+export function listDirectives(peer: PeerQueries): Pick<Status, 'directives'> {
   const directives = peer.directivesInForce
   if (directives.length === 0) return {}
   const records = peer.knownRecords().filter((record) => !peer.isGone(record))
   return { directives: directives.map((one) => describeDirective(peer, one, records)) }
 }
 
-function describeDirective(peer: Peer, directive: Directive, present: readonly PeerRecord[]): DirectiveStatus {
+function describeDirective(peer: PeerQueries, directive: Directive, present: readonly PeerRecord[]): DirectiveStatus {
   const { hash, body, isLapsed } = directive
   const object = removedBy(body)
   // A restore, or a removal from one host, asks nothing of the peers that it does not name.

@@ -1,10 +1,10 @@
 /** Describes the newest roster of each group for the status, with the former members that still hold up the group (SPEC P10, P12). */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { hasLeft } from '../../../../src/overlay/protocol/record.ts'
 import { findLostMajority } from '../health/lost-majority.ts'
 import type { LostMajority, RosterStatus } from './status.ts'
 
-export function listRosters(peer: Peer): RosterStatus[] {
+export function listRosters(peer: PeerQueries): RosterStatus[] {
   const groups = new Set<string>()
   for (const { body } of peer.statements.all()) if (body.what === 'roster') groups.add(body.group)
   const records = peer.records()
@@ -26,14 +26,19 @@ export function listRosters(peer: Peer): RosterStatus[] {
  * Returns the newest roster under which a member gives grants, or 0 if no record tells. The records of another group may be old,
  * so they count only if they show a roster that is waiting to take effect.
  */
-function findActive({ view }: Peer, group: string, members: readonly string[], isOwn: boolean): number {
+function findActive({ view }: PeerQueries, group: string, members: readonly string[], isOwn: boolean): number {
   const permits = members.flatMap((member) => view.get(member)?.permit ?? []).filter((one) => one.group === group)
   const active = Math.max(0, ...permits.map((one) => one.active))
   return isOwn || permits.some(({ adopted }) => adopted > active) ? active : 0
 }
 
 /** Each roster takes effect only with a majority of the one before it, so all rosters from the active one on count. */
-function findBlockingRoster(peer: Peer, group: string, active: number, isOwn: boolean): LostMajority | undefined {
+function findBlockingRoster(
+  peer: PeerQueries,
+  group: string,
+  active: number,
+  isOwn: boolean
+): LostMajority | undefined {
   const { statements, view, neighbours } = peer
   for (let number = active; number <= statements.newestRoster(group); number++) {
     const roster = statements.roster(group, number)
@@ -54,7 +59,7 @@ function findBlockingRoster(peer: Peer, group: string, active: number, isOwn: bo
 }
 
 /** Returns the number of the last roster that lists each present or former member. */
-function findLastRosters({ statements }: Peer, group: string): Map<string, number> {
+function findLastRosters({ statements }: PeerQueries, group: string): Map<string, number> {
   const last = new Map<string, number>()
   for (const { body } of statements.all()) {
     if (body.what !== 'roster' || body.group !== group) continue
@@ -67,7 +72,7 @@ function findLastRosters({ statements }: Peer, group: string): Map<string, numbe
  * A roster that drops a member does not exclude it. The other members keep their grants to it, and a member that has restarted
  * adopts no new roster without its report. The ids come from signed rosters, because they end up in an operator's command.
  */
-function listAwaited(peer: Peer, group: string, newest: number): string[] {
+function listAwaited(peer: PeerQueries, group: string, newest: number): string[] {
   const { statements, view, neighbours } = peer
   const lastRosters = [...findLastRosters(peer, group)]
   const permits = lastRosters.flatMap(([member, last]) => {

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { getOrInsert, memoize } from '../../../../src/caches.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import { isAllRemoved } from '../../../../src/overlay/bundles/needed-bundles.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { TrustedRoot } from '../../../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import {
@@ -92,7 +92,7 @@ export interface StatusInit
     | 'operators'
     | 'expiring'
   > {
-  peer: Peer
+  peer: PeerQueries
   /** The wall-clock time that the peer uses for its decisions, as Unix time in milliseconds. */
   now: number
   sandbox: Sandbox
@@ -271,13 +271,13 @@ function plainStatus(init: StatusInit): Status {
   }
 }
 
-function ticketOf({ admission }: Peer): Status['ticket'] {
+function ticketOf({ admission }: PeerQueries): Status['ticket'] {
   const { own } = admission
   if (own === undefined) return null
   return { number: own.number, expires: new Date(own.expires).toISOString(), isGood: admission.isGood(own) }
 }
 
-function rootStatus(peer: Peer): RootStatus {
+function rootStatus(peer: PeerQueries): RootStatus {
   const { roots, statements } = peer
   const { trust } = roots
   const { version, hash, expires } = trust.root
@@ -327,19 +327,19 @@ const apisIn = memoize(
   (schema: Schema) => new Map(listApplications(schema).flatMap((object) => [...listApis(schema.versions(object))]))
 )
 
-function describeApi({ log }: Peer, { version }: Entry): Pick<LoggedUpgrade, 'api'> {
+function describeApi({ log }: PeerQueries, { version }: Entry): Pick<LoggedUpgrade, 'api'> {
   const api = apisIn(log.schema).get(version) ?? 0
   return api === 0 ? {} : { api }
 }
 
-function hasOwnTurns({ log, statements }: Peer, { version, hash }: Entry, object: string): boolean {
+function hasOwnTurns({ log, statements }: PeerQueries, { version, hash }: Entry, object: string): boolean {
   const target = log.schema.at(object, version)
   if (target === undefined || statements.hastened(hash)) return false
   const isRolling = target.upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
   return !isRolling && takesRollbackTurns(log.schema, object, target)
 }
 
-function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
+function loggedUpgrade(peer: PeerQueries, entry: Entry, usage: Usage): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
   const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
@@ -383,25 +383,25 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
 
 /** Returns the fields that `upstart remove` reads. */
 function describeRemovals(
-  peer: Peer,
+  peer: PeerQueries,
   record: PeerRecord,
-  { obeys, removing }: ReturnType<Peer['annexOf']>
+  { obeys, removing }: ReturnType<PeerQueries['annexOf']>
 ): Pick<PeerStatus, 'obeys' | 'misplaced' | 'removing'> {
   const kept = Object.keys(record.objects).filter((object) => !peer.removed.has(object))
   const misplaced = kept.filter((object) => isMisplaced(peer, object, record))
   return { ...(obeys && { obeys }), ...(misplaced.length > 0 && { misplaced }), ...(removing && { removing }) }
 }
 
-function isStored({ pieces }: Peer, { manifest: { bundle } }: Entry): boolean {
+function isStored({ pieces }: PeerQueries, { manifest: { bundle } }: Entry): boolean {
   const [held, all] = pieces.pieceCounts(bundle.sha256)
   return all > 0 && held === all
 }
 
-const isAvailable = (peer: Peer, entry: Entry): boolean =>
+const isAvailable = (peer: PeerQueries, entry: Entry): boolean =>
   isStored(peer, entry) ||
   [...peer.neighbours.all()].some((one) => peer.pieces.isSeeder(one, entry.manifest.bundle.sha256))
 
-function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
+function listServers({ log }: PeerQueries, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
   return manifest.classes.flatMap((one) => {
     const { server, unit, downgradeTo = null } = decodeVersion(one)
     if (server === undefined) return []
@@ -421,7 +421,7 @@ function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<Logged
 }
 
 function listCommandsInEffect(
-  statements: Peer['statements'],
+  statements: PeerQueries['statements'],
   { hash, manifest }: Entry
 ): NonNullable<LoggedUpgrade['ordered']> {
   const retired = statements.retired(hash)?.body
@@ -435,7 +435,7 @@ function listCommandsInEffect(
   return (Object.keys(orders) as (keyof typeof orders)[]).filter((what) => orders[what])
 }
 
-function listPauses(peer: Peer): PauseStatus[] {
+function listPauses(peer: PeerQueries): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
   const isTakenBack = ({ hash, manifest }: Entry): boolean =>
@@ -536,18 +536,18 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
   }
 }
 
-const listLacks = ({ isUnconfined, lacksPostgres }: ReturnType<Peer['annexOf']>) => ({
+const listLacks = ({ isUnconfined, lacksPostgres }: ReturnType<PeerQueries['annexOf']>) => ({
   ...(isUnconfined && { isUnconfined }),
   ...(lacksPostgres && { lacksPostgres })
 })
 
-const listKeptStates = ({ previousStates, givenUpStates, evictedStates }: ReturnType<Peer['annexOf']>) => ({
+const listKeptStates = ({ previousStates, givenUpStates, evictedStates }: ReturnType<PeerQueries['annexOf']>) => ({
   ...(previousStates && { previousStates: [...previousStates] }),
   ...(givenUpStates && { givenUpStates: [...givenUpStates] }),
   ...(evictedStates && { evictedStates: [...evictedStates] })
 })
 
-const isMissedByCore = (peer: Peer, other: string): boolean =>
+const isMissedByCore = (peer: PeerQueries, other: string): boolean =>
   peer.isRemembered(other) || peer.neighbours.isUnreachable(other)
 
 function readPresence(
@@ -563,7 +563,7 @@ function readPresence(
   }
 }
 
-function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
+function findSkips(peer: PeerQueries, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
   const { schema } = peer.log
   const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, failed, target }]) => {
     const held = schema.at(object, version)?.entry.hash
@@ -582,7 +582,7 @@ function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects'
   return skips.length === 0 ? {} : { skips: Object.fromEntries(skips) }
 }
 
-function ticketNumberOf({ roots }: Peer, { ticket }: PeerRecord): number | null {
+function ticketNumberOf({ roots }: PeerQueries, { ticket }: PeerRecord): number | null {
   const opened = ticket === undefined ? undefined : attempt(() => roots.trust.openTicket(ticket))
   return opened === undefined || opened instanceof Refusal ? null : opened.number
 }
@@ -592,7 +592,7 @@ const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): Fail
   record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
 
 /** Returns up-to-date records of this peer's objects. The reasons in its signed record may contain older figures. */
-function ownObjects(peer: Peer): Record<string, ObjectRecord> {
+function ownObjects(peer: PeerQueries): Record<string, ObjectRecord> {
   const objects: Record<string, ObjectRecord> = {}
   for (const [name, object] of peer.objects) {
     const since = peer.versionVector[name]?.since
@@ -607,16 +607,16 @@ const MAX_BEHIND = 8
 
 type Caller = VersionUsage['callers'][number]
 
-const presentRecords = (peer: Peer): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
+const presentRecords = (peer: PeerQueries): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
 
 /** What uses the versions of the upgrade log at one moment. It reads the records once, because a status covers every version. */
 export class Usage {
-  readonly #peer: Peer
+  readonly #peer: PeerQueries
   readonly #records: readonly PeerRecord[]
   readonly #callers: Caller[]
   readonly #lastCalls = new Map<string, (version: number) => number>()
 
-  constructor(peer: Peer) {
+  constructor(peer: PeerQueries) {
     this.#peer = peer
     this.#records = presentRecords(peer)
     this.#callers = listCallers(peer, this.#records)
@@ -657,7 +657,7 @@ export class Usage {
  * Lists the calls that running code may make. That is each class from its oldest running version on, the future adapters that
  * some peer still needs, and the past adapters of all versions that are not retired.
  */
-function listCallers({ log, removed, statements }: Peer, records: readonly PeerRecord[]): Caller[] {
+function listCallers({ log, removed, statements }: PeerQueries, records: readonly PeerRecord[]): Caller[] {
   const found: Caller[] = []
   for (const [object, versions] of log.schema.lineages) {
     if (removed.has(object)) continue

@@ -3,7 +3,7 @@
  * halted a roll-out (SPEC S52).
  */
 import { formatCount, shortPeer } from '../../../../src/format.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { type TrafficReport, trafficAt } from '../../../../src/overlay/protocol/traffic-report.ts'
 import { abortOf } from '../../../../src/overlay/rollout/objects/aborts.ts'
@@ -88,7 +88,7 @@ export interface TrafficStatus {
  * Returns an object's traffic on a peer. This peer's own figures are only seconds old, whereas other peers' figures are the
  * ones that they last published.
  */
-function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
+function reportOf(peer: PeerQueries, record: PeerRecord, object: string): TrafficReport | undefined {
   const version = record.objects[object]?.version ?? 0
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
   const published = trafficAt(peer.lastAnnexOf(record.peer), object, version)
@@ -98,12 +98,12 @@ function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport
   return { ...own, ...(onlyAbandoned && { onlyAbandoned }), ...(mayPass && { mayPass }) }
 }
 
-export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, TrafficReport> {
+export function peerTraffic(peer: PeerQueries, record: PeerRecord): Record<string, TrafficReport> {
   const reports = Object.keys(record.objects).map((object) => [object, reportOf(peer, record, object)] as const)
   return Object.fromEntries(reports.filter((one): one is [string, TrafficReport] => one[1] !== undefined))
 }
 
-export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => boolean): TrafficStatus {
+export function trafficStatusOf(peer: PeerQueries, isUnreachable?: (peer: string) => boolean): TrafficStatus {
   const known = peer.knownRecords().filter((record) => !peer.isGone(record))
   const present = known.filter((record) => !peer.isRemembered(record.peer))
   const { lineages } = peer.log.schema
@@ -148,7 +148,12 @@ function listUnsettled(versions: readonly LineageVersion[], held: readonly numbe
 
 const sum = (values: readonly number[]): number => values.reduce((all, one) => all + one, 0)
 
-function versionTraffic(peer: Peer, object: string, version: number, records: readonly PeerRecord[]): VersionTraffic {
+function versionTraffic(
+  peer: PeerQueries,
+  object: string,
+  version: number,
+  records: readonly PeerRecord[]
+): VersionTraffic {
   const reports = records.flatMap((record) => reportOf(peer, record, object) ?? [])
   const baselines = reports.flatMap(({ baseline }) => baseline ?? [])
   return {
@@ -183,7 +188,7 @@ function combine(all: readonly (Figures & { perSecond?: number | undefined })[])
 
 /** @param running the records of the peers that run the version */
 function findCanaries(
-  peer: Peer,
+  peer: PeerQueries,
   object: string,
   { version, entry, upgrade }: LineageVersion,
   running: readonly PeerRecord[]

@@ -6,7 +6,7 @@
 import { getOrInsert } from '../../../../src/caches.ts'
 import type { CensusReading } from '../../../../src/overlay/gossip/census.ts'
 import { countsOf } from '../../../../src/overlay/gossip/census-line.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { reportsTrouble } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import { hasBegun } from '../../../../src/overlay/protocol/turn.ts'
@@ -73,13 +73,13 @@ export class RolloutProgress {
   }
 
   /** Called after each batch of events, so that the rate is known when a status is requested. */
-  poll(peer: Peer): void {
+  poll(peer: PeerQueries): void {
     if (peer.now < this.#polledAt + POLL_MS) return
     this.#polledAt = peer.now
     this.of(peer)
   }
 
-  of(peer: Peer): Tally {
+  of(peer: PeerQueries): Tally {
     const records = peer.knownRecords().filter((record) => !peer.isGone(record))
     const names = [...peer.log.schema.lineages.keys()].filter((object) => !peer.removed.has(object))
     const objects = names.map((object) => this.#object(peer, object, records))
@@ -101,7 +101,7 @@ export class RolloutProgress {
     return this.#paces.get(object)!
   }
 
-  #object(peer: Peer, object: string, records: readonly PeerRecord[]): ObjectTally {
+  #object(peer: PeerQueries, object: string, records: readonly PeerRecord[]): ObjectTally {
     const { log, now } = peer
     const hosting = records.filter((record) => hostsService(record, object) && !isMisplaced(peer, object, record))
     const versions = tallied(peer, object, hosting, this.#isUnreachable)
@@ -155,13 +155,13 @@ function estimateMs(left: number, perMinute: number, readyTimesMs: readonly numb
 }
 
 /** Returns the census reading for an object's newest version that is not above `version`. */
-function readingOf(peer: Peer, object: string, version: number): CensusReading | undefined {
+function readingOf(peer: PeerQueries, object: string, version: number): CensusReading | undefined {
   const found = peer.log.schema.versions(object).findLast((one) => one.version <= version)
   return found === undefined ? undefined : peer.census.read(found.entry, object, peer.now)
 }
 
 function tallied(
-  peer: Peer,
+  peer: PeerQueries,
   object: string,
   records: readonly PeerRecord[],
   isUnreachable: (peer: string) => boolean

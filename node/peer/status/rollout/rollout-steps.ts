@@ -4,7 +4,7 @@
  * only inform operators, and no peer bases a decision on them.
  */
 import { formatCount } from '../../../../src/format.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { exactDuration, formatTime } from '../../../../src/schedule/duration.ts'
 import type { Candidate } from '../../../../src/schedule/peer-sample.ts'
@@ -45,7 +45,7 @@ const BEFORE_SCHEDULE: ReadonlySet<string> = new Set(['idle', 'fetching'])
 
 /** Returns the steps for each object whose newest upgrade is in progress. */
 export function rolloutSteps(
-  { log, view }: Pick<Peer, 'log' | 'view'>,
+  { log, view }: Pick<PeerQueries, 'log' | 'view'>,
   status: Pick<Status, 'tally' | 'log' | 'peers' | 'halts'>
 ): RolloutSteps[] {
   return status.tally.objects.flatMap(({ object, className, peers, versions }) => {

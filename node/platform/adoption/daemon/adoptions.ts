@@ -10,7 +10,7 @@ import type { Logger } from 'pino'
 import { errorMessage, hasCode } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { AdoptionOrder } from '../../../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../../../src/overlay/protocol/record.ts'
 import { type Adoption, adoptedVersion, hasData, notHosted } from '../../../../src/overlay/rollout/objects/adoptions.ts'
@@ -40,7 +40,7 @@ const ACTIVE_MS = 60_000
 const PREPARED_MS = 600_000
 
 export interface AdoptionRequestsInit {
-  core: Peer
+  core: PeerQueries
   /** The data directory of the peer. */
   data: string
   objects: Pick<ObjectSupervisor, 'isBusy' | 'filesOf' | 'warmTrial'>

@@ -2,7 +2,7 @@
  * Tells the core which releases have been corrected (SPEC L46). A correction cannot replace a release that a version of another
  * service follows, and then only the record in its bundle says what it corrects.
  */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { EventOf } from '../../../../src/overlay/protocol/events.ts'
 import { listApplications } from '../../../../src/upgrade/application/standing-releases.ts'
 import { MAX_WAYS, type Manifest } from '../../../../src/upgrade/manifest.ts'
@@ -12,7 +12,7 @@ import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 
 /** Returns an event for each such release of which the core does not know it yet. */
 export function listCorrected(
-  peer: Pick<Peer, 'log' | 'isCorrected'>,
+  peer: Pick<PeerQueries, 'log' | 'isCorrected'>,
   recordIn: (manifest: Manifest) => string | null | undefined
 ): EventOf<'corrected'>[] {
   const { schema } = peer.log

@@ -6,7 +6,7 @@ import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { attempt, Refusal } from '../../../../src/errors.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import {
   DESCRIPTION_FILE,
   findDescribedProgram,
@@ -46,7 +46,7 @@ export function findLack(written: WrittenDescription, volumes: Pick<HostVolumes,
 }
 
 /** Lists the releases that this peer may still install. */
-function listAhead({ log: { schema }, objects }: Peer): LineageVersion[] {
+function listAhead({ log: { schema }, objects }: PeerQueries): LineageVersion[] {
   return listApplications(schema).flatMap((object) => {
     const held = objects.get(object)?.state.current?.version ?? 0
     return schema.versions(object).filter(({ version }) => version > held)

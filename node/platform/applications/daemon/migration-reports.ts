@@ -2,7 +2,7 @@
 import { fstatSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage, unlessCode } from '../../../../src/error-codes.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { DriverFields } from '../../../../src/overlay/protocol/annex.ts'
 import {
   MAX_REPORTED_HOPS,
@@ -34,7 +34,7 @@ function readReport(directory: string, version: number): MigrationReport | undef
 }
 
 export interface MigrationReportsInit {
-  core: Pick<Peer, 'objects'>
+  core: Pick<PeerQueries, 'objects'>
   filesOf(object: string, attempt: number): string
   warn(fields: { object: string; reason: string }, message: string): void
 }
@@ -65,7 +65,7 @@ export function watchMigrations({ core, filesOf, warn }: MigrationReportsInit): 
 }
 
 /** Whether the version `to` is a rollback, and other hosts have shown that the releases that it takes back have no migration. */
-export function isRevertNeedless(core: Peer, object: string, from: number, to: number): boolean {
+export function isRevertNeedless(core: PeerQueries, object: string, from: number, to: number): boolean {
   const target = core.schemaFor(object, to).at(object, to)
   if (target === undefined) return false
   const { runsRevert, repeats } = decodeVersion(target.upgrade)

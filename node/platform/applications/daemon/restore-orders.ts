@@ -1,6 +1,6 @@
 /** Tells the daemon which kept states the operator has ordered this peer to restore (SPEC L31). */
 import { basename } from 'node:path'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { chooseData, type DataChoice, UNCOVERED } from '../../../../src/overlay/rollout/applications/restores.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
@@ -8,7 +8,7 @@ import type { Bundles } from '../../../peer/bundles/bundles.ts'
 import { RECORD_FILE, readRollbackFacts } from '../../../peer/bundles/release-record.ts'
 import type { PreviousState } from '../../../peer/daemon/objects/previous-states.ts'
 
-function choose(core: Peer, object: string, target: LineageVersion | undefined): DataChoice {
+function choose(core: PeerQueries, object: string, target: LineageVersion | undefined): DataChoice {
   const state = core.objects.get(object)?.state
   if (state === undefined || target === undefined) return { data: 'current' }
   return chooseData(state, target, {
@@ -23,14 +23,14 @@ function choose(core: Peer, object: string, target: LineageVersion | undefined):
  * Returns the name of the kept state from which an object builds a version, or undefined if it uses its current state.
  * @throws Error if the directive has lapsed since the attempt began
  */
-export function findOrderedCopy(core: Peer, object: string, version: number): string | undefined {
+export function findOrderedCopy(core: PeerQueries, object: string, version: number): string | undefined {
   const choice = choose(core, object, core.schemaFor(object, version).at(object, version))
   if (choice.data === 'none') throw new Error(UNCOVERED.sentence)
   return choice.data === 'kept' ? choice.copy : undefined
 }
 
 /** Whether the object has yet to take a version for which it needs this state. */
-export function isOrdered(core: Peer, { object, path }: PreviousState): boolean {
+export function isOrdered(core: PeerQueries, { object, path }: PreviousState): boolean {
   const { schema } = core.log
   const running = core.objects.get(object)?.state.current?.version ?? 0
   return schema
@@ -41,7 +41,7 @@ export function isOrdered(core: Peer, { object, path }: PreviousState): boolean 
 }
 
 /** Lists the versions whose data `undo --restore-data` would ask for, if it undid the running version or the newest one. */
-export function listRestorable(core: Peer, bundles: Pick<Bundles, 'textIn'>, object: string): number[] {
+export function listRestorable(core: PeerQueries, bundles: Pick<Bundles, 'textIn'>, object: string): number[] {
   const { schema } = core.log
   const running = core.objects.get(object)?.state.current?.version ?? 0
   const undoable = [schema.at(object, running) ?? [], schema.versions(object).slice(-1)].flat()

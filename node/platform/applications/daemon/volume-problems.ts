@@ -1,5 +1,5 @@
 /** Reports a volume that cannot be used as a problem of each service that has it (SPEC Y61). */
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { withFix } from '../../../../src/remedy.ts'
 import { toWritePermission } from '../../../../src/upgrade/application/volumes.ts'
 import type { Problem } from '../../../peer/config/setting-problems.ts'
@@ -16,7 +16,7 @@ function toProblem({ directory, object, reason, cause, fix }: FaultyVolume, host
   return { source: `${object}'s volume`, value: directory, grade: 'bad', ...said }
 }
 
-function listVolumeProblems(core: Peer, volumes: HostVolumes): Problem[] {
+function listVolumeProblems(core: PeerQueries, volumes: HostVolumes): Problem[] {
   const isWanted = (object: string, version: number): boolean => {
     const state = core.objects.get(object)?.state
     if (state === undefined) return false

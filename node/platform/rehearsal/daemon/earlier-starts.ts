@@ -3,7 +3,7 @@
  * does. One that no longer does may have damaged its data, and may not start again once an upgrade has stopped it.
  */
 
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { crashesOf } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import type { HostedObject } from '../../../../src/overlay/rollout/objects/hosted-object.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
@@ -26,7 +26,7 @@ export const needsRepair = (hosted: Pick<HostedObject, 'isReplaced' | 'record'>)
   hosted.isReplaced || crashesOf(hosted.record()) !== undefined
 
 /** The canaries change from release to release, so the results of other peers count too. */
-export function findEarlierStarts(core: Peer, object: string, running: number, target: number): EarlierStarts {
+export function findEarlierStarts(core: PeerQueries, object: string, running: number, target: number): EarlierStarts {
   const originOf = (version: number): number => {
     const upgrade = core.log.schema.at(object, version)?.upgrade
     const { repeats = version } = upgrade === undefined ? {} : decodeVersion(upgrade)

@@ -125,7 +125,11 @@ describe('the effects of operator commands', function () {
     const core = new CoreConnection(fleet, { aheadMs: state === 'clock late' ? 1_800_000 : 0 })
     const first = core.upgrade()
     if (after === 'failure') core.failing.add(2)
-    core.upgrade(after === 'failure' ? {} : { schedule: MANUAL }, [], await withRollback(core.peer.log.fleet, first))
+    core.upgrade(
+      after === 'failure' ? {} : { schedule: MANUAL },
+      [],
+      await withRollback(core.peer.queries.log.fleet, first)
+    )
     const object = { version: 1, entry: first.slice(0, 16), lowest: 1, highest: 1, phase: 'idle' as const, target: 0 }
     const other = core.hear(201, { objects: { IntSet: { ...object, serving: true, reason: '', failed: [] } } })
     return { core, other }
@@ -143,7 +147,11 @@ describe('the effects of operator commands', function () {
     for (const line of lines.split(' && ')) {
       const words = line.split(' ').map((word) => {
         if (word === OTHER) return other
-        return word === 'all' ? `${core.peer.id},${other}` : /\.(json|pub)$|^ticket$/.test(word) ? at(word) : word
+        return word === 'all'
+          ? `${core.peer.queries.id},${other}`
+          : /\.(json|pub)$|^ticket$/.test(word)
+            ? at(word)
+            : word
       })
       const where = ['--root', at('root.json'), '--peer', '/ip4/127.0.0.1/tcp/1', '--json']
       const signed = signersFor(line).flatMap((key) => ['--sign', at(key)])
@@ -157,10 +165,10 @@ describe('the effects of operator commands', function () {
 
   /** Counts the documents that a peer has accepted, plus one if it accepts the ticket file. */
   function accepted({ peer }: CoreConnection): number {
-    const { trust } = peer.roots
+    const { trust } = peer.queries.roots
     const text = existsSync(at('ticket')) ? readFileSync(at('ticket'), 'utf8') : undefined
-    const isAdmitted = text !== undefined && peer.admission.isGood(trust.openTicket(text))
-    return peer.statements.size + peer.log.size + trust.roots.length + (isAdmitted ? 1 : 0)
+    const isAdmitted = text !== undefined && peer.queries.admission.isGood(trust.openTicket(text))
+    return peer.queries.statements.size + peer.queries.log.size + trust.roots.length + (isAdmitted ? 1 : 0)
   }
 
   /** Returns what an operator sees, without the fields that change over time. */
@@ -178,7 +186,8 @@ describe('the effects of operator commands', function () {
     if (order.after !== undefined && order.after !== 'failure') await prepare(order.after)
     if (state === 'in force' || state === 'lifted') await prepare(order.line)
     if (state === 'lifted') await prepare(order.lift!)
-    if (state === 'ended') core.inject('statement', core.statement({ what: 'abort', target: core.peer.log.head.hash }))
+    if (state === 'ended')
+      core.inject('statement', core.statement({ what: 'abort', target: core.peer.queries.log.head.hash }))
     if (state === 'replaced')
       core.upgrade({ schedule: MANUAL }, [2], await createArchive(new Map([['int-set.js', new Uint8Array([3])]])))
     if (state === 'lapsed') core.inject('root', rotated())
@@ -227,7 +236,7 @@ describe('the effects of operator commands', function () {
     const kinds = (obstacles: Obstacle[] = []): string[] => obstacles.map(({ kind }) => kind)
     const running = (core: CoreConnection): number => core.status().objects['IntSet']!.version
     const ofEntry = async (core: CoreConnection, hash: string) =>
-      findUpgradeObstacles(await core.connect(), parseEntry(core.peer.log.get(hash)!.bytes))
+      findUpgradeObstacles(await core.connect(), parseEntry(core.peer.queries.log.get(hash)!.bytes))
     async function follow(core: CoreConnection, obstacles: Obstacle[]): Promise<void> {
       for (const { command } of obstacles.flatMap(({ remedy }) => remedy[0]!.steps)) {
         const { code, text } = await give(core, '', command!.argv.slice(1).join(' '))
@@ -321,7 +330,7 @@ describe('the effects of operator commands', function () {
 
     it('the approval of a forked version names the fork', async () => {
       const { core } = await begin({}, 'open')
-      const manifest = { ...core.peer.log.at(2)!.manifest, description: 'a rival' }
+      const manifest = { ...core.peer.queries.log.at(2)!.manifest, description: 'a rival' }
       const bytes = signEntry(manifest, FAR, fleet.release.slice(0, 2))
       const [from] = core.status().peers.filter(({ self }) => !self)
       core.step({
@@ -335,11 +344,11 @@ describe('the effects of operator commands', function () {
     it('the next roster lists an excluded peer that is running, even if that peer is the one that is asked', async () => {
       const { core, other } = await begin({}, 'open')
       await give(core, other, 'roster --group g')
-      await give(core, other, `exclude ${core.peer.id} --group g`)
-      assert.deepEqual(core.status().rosters[0]!.excluded, [core.peer.id])
+      await give(core, other, `exclude ${core.peer.queries.id} --group g`)
+      assert.deepEqual(core.status().rosters[0]!.excluded, [core.peer.queries.id])
       await give(core, other, 'roster --group g')
       const { number, members, excluded } = core.status().rosters[0]!
-      assert.deepEqual([number, members.includes(core.peer.id), excluded], [2, true, []])
+      assert.deepEqual([number, members.includes(core.peer.queries.id), excluded], [2, true, []])
     })
 
     it('a rolling upgrade needs a roster that lists the peer', async () => {
@@ -351,7 +360,7 @@ describe('the effects of operator commands', function () {
       assert.deepEqual([kinds(await ofEntry(core, hash)), running(core)], [['roster'], 1])
       await give(core, other, 'roster --group g --members other')
       const obstacles = await ofEntry(core, hash)
-      assert.deepEqual(obstacles[0]!.peers, [core.peer.id])
+      assert.deepEqual(obstacles[0]!.peers, [core.peer.queries.id])
       await follow(core, obstacles)
       assert.deepEqual(await ofEntry(core, hash), [])
     })
@@ -381,7 +390,7 @@ describe('the effects of operator commands', function () {
       for (const upgrade of earlier.log) delete upgrade.schedules
       for (const status of [refusal, earlier])
         assert.deepEqual(
-          kinds(await findObstacles(closed, { what: 'hasten', target: core.peer.log.head.hash }, status)),
+          kinds(await findObstacles(closed, { what: 'hasten', target: core.peer.queries.log.head.hash }, status)),
           ['unchecked']
         )
     })

@@ -33,15 +33,15 @@ describe('upstart inject', () => {
     const lost = () => Promise.reject(new Refusal('WrongBundle', 'this peer does not have the bundle'))
     // Like a real peer, the connection provides an entry even if the bundle is gone.
     const upgrade = async (hash: string) =>
-      core.peer.log.has(hash) ? { envelope: parseEntry(bytes), piece: lost } : lost()
+      core.peer.queries.log.has(hash) ? { envelope: parseEntry(bytes), piece: lost } : lost()
     const connect = async () => ({ ...(await core.connect()), upgrade })
     const inject = () => runUpstart(['inject', file, '--root', root, '--peer', ADDRESS, '--no-wait'], connect)
 
     assert.match((await inject()).error, /Expired/)
     core.step({ type: 'published', from: core.hear(1, {}), topic: 'entry', bytes })
-    assert.deepEqual([core.peer.log.size, core.peer.pieces.hasPieces(table.sha256)], [1, false])
+    assert.deepEqual([core.peer.queries.log.size, core.peer.queries.pieces.hasPieces(table.sha256)], [1, false])
     const { code, out, error } = await inject()
     assert.equal(code, 0, out + error)
-    assert.equal(core.peer.pieces.hasPieces(table.sha256), true)
+    assert.equal(core.peer.queries.pieces.hasPieces(table.sha256), true)
   })
 })

@@ -54,7 +54,7 @@ describe('upstart remove', function () {
   /** Delivers the state of a second peer, on which the service keeps crashing. */
   function hear(annex: AnnexFields): string {
     const objects = { IntSet: { ...FAILING, serving: false, crashes: 5, reason: 'it exited' } }
-    return core.hear(201, { counter: ++counter, head: core.peer.log.head, objects }, annex)
+    return core.hear(201, { counter: ++counter, head: core.peer.queries.log.head, objects }, annex)
   }
   const addService = (name: string, calls = {}, more = {}) => {
     const { methods } = testManifest('').classes[0]!.interface
@@ -69,7 +69,7 @@ describe('upstart remove', function () {
   it('ends the service, says what stays, and sends nothing when it is repeated', async () => {
     assert.match(await upstart('remove IntSet --note unused'), /ended on 1 of 1 peer.*upstart discard IntSet/)
     assert.match(await upstart('remove IntSet'), /already been removed; nothing was sent/)
-    assert.deepEqual([core.peer.directives.length, core.peer.objects.size], [1, 0])
+    assert.deepEqual([core.peer.queries.directives.length, core.peer.queries.objects.size], [1, 0])
     assert.match(await upstart('status'), /nothing needs you: all services have been removed.*removed: IntSet/)
     assert.match(await upstart('history'), /the removal of IntSet \(unused\)/)
   })
@@ -77,7 +77,7 @@ describe('upstart remove', function () {
   it('refuses an unknown name, and a key of another role', async () => {
     assert.match(await upstart('remove IntSat', 1), /UnknownClass.*IntSet/)
     assert.match(await upstart('remove IntSet', 1, 'release'), /WrongSignature/)
-    assert.deepEqual(core.peer.directives, [])
+    assert.deepEqual(core.peer.queries.directives, [])
   })
 
   it('refuses while a known peer runs an earlier release, even if it is forced or comes from a file', async () => {
@@ -87,7 +87,7 @@ describe('upstart remove', function () {
       assert.match(await upstart(line, 2), /a release before 0\.5\.0.*upstart host update/)
     hear(UPDATED)
     await upstart('inject removal.json')
-    assert.equal(core.peer.objects.size, 0)
+    assert.equal(core.peer.queries.objects.size, 0)
   })
 
   it('blames only the queried peer if that peer runs an earlier release, and so reports nothing about the others', () => {
@@ -160,7 +160,7 @@ describe('upstart remove', function () {
     assert.equal(readRemoval(core.status(), 'IntSet').outcome, 'waits for you')
     await writeFile(at('later.json'), signLater(1))
     assert.match(await upstart('inject later.json'), /does not know the kind "later"/)
-    assert.deepEqual(core.status().directives![0]!.cannotObey.toSorted(), [core.peer.id, other].sort())
+    assert.deepEqual(core.status().directives![0]!.cannotObey.toSorted(), [core.peer.queries.id, other].sort())
   })
 
   it('reports a repeated directive as known, in whatever words the peer responds', async () => {
@@ -186,23 +186,23 @@ describe('upstart remove', function () {
   it('asks for an update at the limit of a peer that drops no directives', async () => {
     for (let sequence = 1; sequence <= MAX_DIRECTIVES; sequence++) core.inject('directive', signLater(sequence))
     assert.match(await upstart('remove IntSet', 1), /Oversize.*64 directives.*upstart host update/s)
-    assert.deepEqual([core.peer.directives.length, core.peer.objects.size], [MAX_DIRECTIVES, 1])
+    assert.deepEqual([core.peer.queries.directives.length, core.peer.queries.objects.size], [MAX_DIRECTIVES, 1])
   })
 
   it('is vouched for by a root that replaces the operator key', async () => {
     await upstart('remove IntSet')
     await upstart('root rotate --operator new.pub --out next.json', 0, 'root')
     await upstart('inject next.json')
-    assert.deepEqual([core.peer.roots.head.version, core.status().directives![0]!.isLapsed], [2, false])
+    assert.deepEqual([core.peer.queries.roots.head.version, core.status().directives![0]!.isLapsed], [2, false])
   })
 
   it('still applies if a root lets it lapse, and can then be signed again', async () => {
     await upstart('remove IntSet')
     await upstart('root rotate --operator new.pub --lapse-all --out lapse.json', 0, 'root')
     await upstart('inject lapse.json')
-    assert.deepEqual([core.status().directives![0]!.isLapsed, core.peer.objects.size], [true, 0])
+    assert.deepEqual([core.status().directives![0]!.isLapsed, core.peer.queries.objects.size], [true, 0])
     assert.match(await upstart('remove IntSet', 1), /Lapsed/)
     await upstart('remove IntSet', 0, 'new')
-    assert.equal(core.peer.annexOf(core.peer.id).directives!.held.length, 1)
+    assert.equal(core.peer.queries.annexOf(core.peer.queries.id).directives!.held.length, 1)
   })
 })

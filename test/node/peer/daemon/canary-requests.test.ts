@@ -30,10 +30,10 @@ class TwoPeers {
   }
 
   get follower() {
-    return this.network.peer(FOLLOWER).objects.get(OBJECT)!.record()
+    return this.network.peer(FOLLOWER).queries.objects.get(OBJECT)!.record()
   }
   get #current() {
-    return this.network.peer(CANARY).objects.get(OBJECT)!.state.current!
+    return this.network.peer(CANARY).queries.objects.get(OBJECT)!.state.current!
   }
 
   /** Sends the requests to the canary in each window. */
@@ -85,7 +85,7 @@ describe('4xx responses of a canary', () => {
       ]
     )
     assert.equal(fleet.follower.version, 1)
-    const [halt] = trafficStatusOf(fleet.network.peer(FOLLOWER)).halts
+    const [halt] = trafficStatusOf(fleet.network.peer(FOLLOWER).queries).halts
     assert.equal(halt?.cause, 'errors')
     assert.match(halt!.text, /most responses have a 4xx status, compared with 5% before the upgrade/)
 
@@ -126,7 +126,7 @@ describe('4xx responses of a canary', () => {
     const fleet = versionAfter([[20, 200]], [[20, 200]])
     fleet.serve(15 * MINUTE_WINDOWS, [[1, 200]])
     fleet.serve(4, [[100, 404]])
-    assert.equal(fleet.network.peer(CANARY).objects.get(OBJECT)!.publishedTraffic!.recent.failed, 0)
+    assert.equal(fleet.network.peer(CANARY).queries.objects.get(OBJECT)!.publishedTraffic!.recent.failed, 0)
   })
 })
 
@@ -143,7 +143,7 @@ describe('health checks of a canary', () => {
       ])
       assert.equal(fleet.follower.version, 1)
       assert.match(fleet.follower.reason, /have served 50 calls, not counting at least \d+ health checks$/)
-      const [{ served, probes } = {}] = trafficStatusOf(fleet.network.peer(CANARY)).canaries
+      const [{ served, probes } = {}] = trafficStatusOf(fleet.network.peer(CANARY).queries).canaries
       assert.deepEqual([served, probes], [0, 8 * 3 * MINUTE_WINDOWS])
       fleet.serve(MINUTE_WINDOWS, [[5, 200, `${path}-records`]])
       assert.equal(fleet.follower.version, 2)

@@ -26,10 +26,12 @@ function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
   const driver = new EventLoop({
     peer: {
       step,
-      timeAt: (now: number) => now,
-      annexOf: () => ({}),
       signAnnex: () => new Uint8Array(1),
-      admission: { admits: (peer: string) => peer !== 'stranger' }
+      queries: {
+        timeAt: (now: number) => now,
+        annexOf: () => ({}),
+        admission: { admits: (peer: string) => peer !== 'stranger' }
+      }
     } as unknown as Peer,
     store: { commit } as Store,
     network: {

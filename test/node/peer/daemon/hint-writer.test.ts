@@ -1,7 +1,7 @@
 /** SPEC D34: which bundles a backup may omit. */
 import assert from 'node:assert/strict'
 import { findSpareBundles } from '../../../../node/peer/daemon/hint-writer.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 
 const VERSIONS = [1, 2, 3, 4, 5, 6, 7, 8]
@@ -15,7 +15,7 @@ function listOmitted(id: string, neighbours: string[], keeps = VERSIONS): string
     statements: { leaveOrders: () => [] },
     annexOf: () => ({ keeps })
   }
-  return findSpareBundles(core as unknown as Peer, KEPT)
+  return findSpareBundles(core as unknown as PeerQueries, KEPT)
 }
 
 describe('the bundles that a backup omits', () => {

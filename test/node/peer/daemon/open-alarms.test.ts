@@ -23,7 +23,7 @@ describe('the end of an alarm (SPEC C50)', () => {
         for (const one of effects) if (one.type === 'alarm') alarms.raise(one, 0)
       }
     })
-    alarms = new OpenAlarms(lone.peer)
+    alarms = new OpenAlarms(lone.peer.queries)
     lone.installed()
   })
 
@@ -78,7 +78,7 @@ describe('the end of an alarm (SPEC C50)', () => {
     settle()
     lone.step({ type: 'quarantined', object: OBJECT, version: 2, reason: 'it threw' })
     assert.deepEqual(open(), ['SimulationQuarantined'])
-    const { subject } = new OpenAlarms(lone.peer).problems(0)[0]!
+    const { subject } = new OpenAlarms(lone.peer.queries).problems(0)[0]!
     assert.equal(
       remedyForAlarm(subject.name!, subject)![0]!.steps[0]!.command!.argv.join(' '),
       'upstart retry 2 --discard-future'

@@ -8,7 +8,7 @@ import { OwnProblems } from '../../../../node/peer/daemon/reports/own-problems.t
 import { clockSource, diskSource } from '../../../../node/peer/daemon/reports/own-sources.ts'
 import { roomGrade } from '../../../../node/peer/status/health/disk-space.ts'
 import { fromSetting } from '../../../../node/peer/status/problems/setting-problems.ts'
-import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
 
 const HOUR_MS = 3_600_000
@@ -63,7 +63,7 @@ describe("a peer's own annex", () => {
     own.add(diskSource(directory))
     own.add(clockSource(core))
     annex = new OwnAnnex({
-      core: core as unknown as Peer,
+      core: core as unknown as PeerQueries,
       store: { commit: ({ put }) => put.forEach(([key, value]) => void stored.set(key, structuredClone(value))) },
       snapshot: stored,
       log: pino({ level: 'silent' }),

@@ -14,8 +14,8 @@ function postpone(failure: Error) {
   member.inject({ when: { kind: 'immediately' }, constraints: [] })
   member.answer('warm', { ok: false, again: true, reason: failure.message, parts: partsOf(failure) })
   member.answer('abandon')
-  const [problem] = findPostponed(member.peer)
-  const { reason } = member.peer.objects.get(OBJECT)!.record()
+  const [problem] = findPostponed(member.peer.queries)
+  const { reason } = member.peer.queries.objects.get(OBJECT)!.record()
   return { detail: problem!.detail, fix: problem!.advice && formatRemedy(problem!.advice), reason }
 }
 

@@ -78,7 +78,7 @@ describe('the troubles of a server (SPEC X4)', () => {
       member.passes(readyMs)
     }
     const init = { processOf: () => undefined, stored, store: () => undefined, now: () => NOW }
-    return kinds(new ServerTroubles({ core: member.peer, ...init }))
+    return kinds(new ServerTroubles({ core: member.peer.queries, ...init }))
   }
 
   it('five short lapses in a row are reported until a minute has passed without another', () => {

@@ -17,21 +17,24 @@ const ENDS = Date.UTC(2100, 0)
 describe('problems with settings (SPEC J9)', () => {
   it('J9: an unknown class is reported only once an upgrade exists, with the closest match', () => {
     const lone = new LonePeer()
-    assert.deepEqual(classProblems(lone.peer, '--service', ['Ab1']), [])
+    assert.deepEqual(classProblems(lone.peer.queries, '--service', ['Ab1']), [])
     lone.installed()
-    assert.deepEqual(classProblems(lone.peer, '--service', ['Av1']), [])
-    const [found] = classProblems(lone.peer, '--service', ['Ab1'])
+    assert.deepEqual(classProblems(lone.peer.queries, '--service', ['Av1']), [])
+    const [found] = classProblems(lone.peer.queries, '--service', ['Ab1'])
     assert.deepEqual([found?.source, found?.value, found?.grade], ['--service', 'Ab1', 'bad'])
     assert.match(found!.fix, /\bAv1\b/)
     lone.inject()
-    assert.deepEqual(classProblems(lone.peer, '--service', ['Av1', 'Av2']), [])
+    assert.deepEqual(classProblems(lone.peer.queries, '--service', ['Av1', 'Av2']), [])
   })
 
   it('J9: a removed service is not suggested in place of an unknown one', () => {
     const lone = new LonePeer({ annex: { obeys: ['remove'] } })
     lone.installed()
     lone.submit('directive', lone.world.makeDirective({ what: 'remove', object: 'Av1' }))
-    assert.equal(classProblems(lone.peer, '--service', ['Ab1'])[0]!.fix, 'inject the upgrade that adds the service')
+    assert.equal(
+      classProblems(lone.peer.queries, '--service', ['Ab1'])[0]!.fix,
+      'inject the upgrade that adds the service'
+    )
   })
 
   it('J9: a value of --overwrite-forwarded-for must be the service or the address of a listener', () => {
@@ -45,7 +48,7 @@ describe('problems with settings (SPEC J9)', () => {
   it('J9: a listener must name a class and version that exist or may yet come, and are not retired', () => {
     const lone = new LonePeer()
     const first = lone.installed()
-    const findProblem = (what: string) => listenerProblems(lone.peer, '--gateway', [`${what}=127.0.0.1:1`])[0]
+    const findProblem = (what: string) => listenerProblems(lone.peer.queries, '--gateway', [`${what}=127.0.0.1:1`])[0]
     assert.equal(findProblem('Av1@1'), undefined)
     assert.equal(findProblem('Av1@2'), undefined, 'it waits for that version')
     assert.deepEqual(findProblem('Other@1')?.fault, { kind: 'listener', fields: { inUse: false } })
@@ -60,12 +63,12 @@ describe('problems with settings (SPEC J9)', () => {
 
   it('J9: a misspelt group and a roster that lacks the peer are reported', () => {
     const lone = new LonePeer({ group: 'shop' })
-    const problem = (group: string | null = 'shop') => groupProblems(lone.peer, '--group', group)[0]
+    const problem = (group: string | null = 'shop') => groupProblems(lone.peer.queries, '--group', group)[0]
     assert.deepEqual([problem(), problem(null)], [undefined, undefined], 'nobody has a roster yet')
     lone.state({ what: 'roster', group: 'shop', number: 1, members: ['peerOther'] })
     assert.equal(problem()?.grade, 'poor')
     assert.match(problem()!.cause, /roster 1\b/)
-    lone.state({ what: 'roster', group: 'shop', number: 2, members: ['peerOther', lone.peer.id] })
+    lone.state({ what: 'roster', group: 'shop', number: 2, members: ['peerOther', lone.peer.queries.id] })
     assert.equal(problem(), undefined)
     assert.match(problem('shpo')!.fix, /\bshop\b.*upstart roster --group shpo$/)
   })
@@ -98,9 +101,9 @@ describe('problems with settings (SPEC J9)', () => {
 
   it('J9: a ticket is reported if it is expired, revoked, unreadable, for another peer, or refused by other peers', () => {
     const lone = new LonePeer({}, { number: 1, expires: ENDS })
-    const { text } = lone.peer.admission.own!
+    const { text } = lone.peer.queries.admission.own!
     const causeOf = (now: number, told: string | Refusal = text, refusing?: string) =>
-      ticketProblem(lone.peer, now, told, refusing)
+      ticketProblem(lone.peer.queries, now, told, refusing)
     assert.equal(causeOf(lone.now), undefined)
     assert.match(causeOf(lone.now, text, 'peer-b')!.cause, /peer-b/)
     const unread = causeOf(
@@ -118,7 +121,7 @@ describe('problems with settings (SPEC J9)', () => {
   it('J9: a ticket file that a renewal has superseded is no problem, even if its signing key is no longer trusted', () => {
     const lone = new LonePeer({}, { number: 2, expires: ENDS })
     // The short id of a `LonePeer` is not valid in a real ticket.
-    const { peer } = Object.assign(lone.peer.admission.own!, { peer: 'peerWithALongId' })
+    const { peer } = Object.assign(lone.peer.queries.admission.own!, { peer: 'peerWithALongId' })
     const body = {
       format: 1,
       fleet: 'f'.repeat(64),
@@ -128,7 +131,12 @@ describe('problems with settings (SPEC J9)', () => {
       labels: null
     } as const
     const problemOf = (number: number) =>
-      ticketProblem(lone.peer, lone.now, Buffer.from(signTicket({ ...body, number }, ENDS, [])).toString(), undefined)
+      ticketProblem(
+        lone.peer.queries,
+        lone.now,
+        Buffer.from(signTicket({ ...body, number }, ENDS, [])).toString(),
+        undefined
+      )
     assert.equal(problemOf(1), undefined)
     assert.match(problemOf(3)!.cause, /the previous ticket remains in use/)
   })

@@ -27,7 +27,7 @@ class BalancedFleet {
       network.add(name, undefined, { group: groupOf(name), annex: { countsTraffic: true } })
       const now = () => network.now
       const metrics = new CallMetrics({ post: (event) => network.step(name, event), now })
-      const published = (object: string) => network.peer(name).objects.get(object)?.publishedTraffic?.recent
+      const published = (object: string) => network.peer(name).queries.objects.get(object)?.publishedTraffic?.recent
       this.#counts.set(name, { metrics, served: new ServedCalls({ metrics, isFailure: () => false, published, now }) })
     }
     for (const name of NAMES.slice(1)) network.join(name, NAMES[0]!)
@@ -39,7 +39,7 @@ class BalancedFleet {
   readinessOf(name: string, className = OBJECT) {
     const { served } = this.#counts.get(name)!
     const peer = {
-      core: this.network.peer(name),
+      core: this.network.peer(name).queries,
       outside: () => undefined,
       isFailing: (object: string) => served.isFailing(object),
       isUnreachable: (other: string) => this.unreachable.has(other)
@@ -57,7 +57,7 @@ class BalancedFleet {
       const { ready } = this
       for (const name of ready) {
         const { served, metrics } = this.#counts.get(name)!
-        const current = this.network.peer(name).objects.get(OBJECT)!.state.current!
+        const current = this.network.peer(name).queries.objects.get(OBJECT)!.state.current!
         const counter = served.counterOf(OBJECT, current, 1)
         for (let call = 0; call < CALLS_PER_WINDOW; call++)
           counter.count(this.broken.has(name) ? FAILURE : undefined, 1)
@@ -82,7 +82,7 @@ class BalancedFleet {
   }
 
   crash(name: string): void {
-    const { attempt } = this.network.peer(name).objects.get(OBJECT)!.state.current!
+    const { attempt } = this.network.peer(name).queries.objects.get(OBJECT)!.state.current!
     this.network.step(name, { type: 'died', object: OBJECT, attempt, reason: 'it crashed' } satisfies Event)
   }
 }
@@ -154,7 +154,7 @@ describe('the readiness of one service (SPEC W7)', () => {
       const fleet = new BalancedFleet()
       fleet.work('peerOne', purpose)
       assert.deepEqual(fleet.ready, purpose === 'backup' ? NAMES : NAMES.slice(1))
-      assert.equal(unreadiness({ core: fleet.network.peer('peerOne'), outside: () => undefined }), undefined)
+      assert.equal(unreadiness({ core: fleet.network.peer('peerOne').queries, outside: () => undefined }), undefined)
       fleet.work('peerOne', null)
       assert.deepEqual(fleet.ready, NAMES)
     })
@@ -182,7 +182,7 @@ describe('the readiness of one service (SPEC W7)', () => {
     }
     listen('peerOne')
     fleet.work('peerOne', 'reboot')
-    Object.defineProperty(fleet.network.peer('peerOne').objects.get(OBJECT), 'isElsewhere', { value: true })
+    Object.defineProperty(fleet.network.peer('peerOne').queries.objects.get(OBJECT), 'isElsewhere', { value: true })
     assert.deepEqual(fleet.ready, NAMES)
     listen('peerTwo')
     assert.deepEqual(fleet.ready, NAMES.slice(1))

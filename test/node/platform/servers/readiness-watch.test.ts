@@ -17,7 +17,7 @@ describe('a "ready" hook that fails', () => {
       const probe = async () => ({ code: null, hasRun: true, text: 'no', cause })
       await watchReadiness({ probe, report, isRollingOut: () => false, startMs: 0, signal: stop.signal })
       member.passes(60_000)
-      return member.peer.annexOf(member.peer.id).probeTimeouts
+      return member.peer.queries.annexOf(member.peer.queries.id).probeTimeouts
     }
     assert.deepEqual(await published('timeout'), { [OBJECT]: true })
     assert.equal(await published('own'), undefined)

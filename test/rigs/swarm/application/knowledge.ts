@@ -113,7 +113,7 @@ export class Knowledge {
   }
 
   onStopping(now: number): void {
-    const phase = (this.#machine.peer as Peer | undefined)?.objects.get(OBJECT)?.state.phase
+    const phase = (this.#machine.peer as Peer | undefined)?.queries.objects.get(OBJECT)?.state.phase
     if (phase !== undefined && BEGUN.has(phase.name) && this.interrupted?.version !== targetOf(phase))
       this.interrupted = { version: targetOf(phase), atMs: now }
     this.#streaks.clear()
@@ -131,7 +131,7 @@ export class Knowledge {
       if (this.#count(one) > 1) this.statements.add(one)
     }
     for (const other of machines)
-      if (other === machine || peer.neighbours.has(other.id)) this.#watch(other, hasRequests)
+      if (other === machine || peer.queries.neighbours.has(other.id)) this.#watch(other, hasRequests)
     for (const record of machine.known()) this.#read(peer, record, machines[indexOfPeer(record.peer)]!)
   }
 
@@ -218,7 +218,7 @@ export class Knowledge {
 
   /** Only the first release that fails its requests is sure to be worse than what the hosts had before. */
   #failsRequests(peer: Peer, id: string, version: number): boolean {
-    const { recent, routeFindings } = trafficAt(peer.annexOf(id), OBJECT, version) ?? {}
+    const { recent, routeFindings } = trafficAt(peer.queries.annexOf(id), OBJECT, version) ?? {}
     if (ROUTE_FAULTS.has(this.#chronicle.get(version)?.fault)) return routeFindings?.broken !== undefined
     const first = this.#chronicle.releases.find(({ fault, wasTroubled }) => FAILING_REQUESTS.has(fault) || wasTroubled)
     if (first?.version !== version) return false

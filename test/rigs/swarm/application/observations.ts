@@ -30,7 +30,7 @@ export function findCurrent(
   machine: Machine
 ): ShippedRelease | undefined {
   const known = chronicle.releases.filter(({ version }) => version <= machine.knownVersion)
-  const neighbours = running.filter(({ id }) => (machine.peer as Peer).neighbours.has(id))
+  const neighbours = running.filter(({ id }) => (machine.peer as Peer).queries.neighbours.has(id))
   const isCleared = (release: ShippedRelease): boolean => {
     if (told[machine.index]!.cleared.has(release)) return true
     if (known.some(({ version }) => clearedAtDeploy.get(version)?.has(release))) return true

@@ -40,14 +40,14 @@ class SilentDaemon extends SimulatedDaemon {
 class TrustingDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    this.standings.hosts.exceedLimits = () => false
+    this.queries.standings.hosts.exceedLimits = () => false
   }
 }
 
 class BlamingDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    const { standings } = this
+    const { standings } = this.queries
     const judge = standings.judge.bind(standings)
     standings.judge = (object, one) =>
       standings.at(object, one).exceedsLimits ? { standing: 'faulty' } : judge(object, one)
@@ -66,7 +66,7 @@ class AbortingDaemon extends SimulatedDaemon {
 class EntangledDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    const { statements, log } = this
+    const { statements, log } = this.queries
     const hastened = statements.hastened.bind(statements)
     statements.hastened = (hash) => log.schema.versions(SIDE_OBJECT).length > 0 || hastened(hash)
   }
@@ -95,14 +95,14 @@ class ForgetfulAdviser extends SimulatedDaemon {
 class ImpatientDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    this.smokeGate.awaited = () => undefined
+    this.queries.smokeGate.awaited = () => undefined
   }
 }
 
 class UntestingDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    this.smokeGate.isOpen = () => true
+    this.queries.smokeGate.isOpen = () => true
   }
 }
 
@@ -110,7 +110,7 @@ class UntestingDaemon extends SimulatedDaemon {
 class SchemaIgnoringDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    this.runs!.stampSchemaFor = ({ entry }) => entry.hash
+    this.queries.runs!.stampSchemaFor = ({ entry }) => entry.hash
   }
 }
 
@@ -118,7 +118,7 @@ class SchemaIgnoringDaemon extends SimulatedDaemon {
 class HastyDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     super(host, authority)
-    const { statements, log } = this
+    const { statements, log } = this.queries
     const approved = statements.approved.bind(statements)
     statements.approved = (target) =>
       approved(target) || log.chain.some(({ hash }) => statements.hastened(hash) && isAcceptance({ target }, hash))

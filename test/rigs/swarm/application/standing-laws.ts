@@ -32,7 +32,7 @@ const HALTED: readonly Standing[] = ['faulty', 'withdrawn']
 const NOT_FAULTY: readonly Standing[] = ['on trial', 'good', 'withdrawn']
 
 const askStanding = ({ peer }: Machine, release: ShippedRelease): Standing =>
-  (peer as Peer).standings.judge(OBJECT, release).standing
+  (peer as Peer).queries.standings.judge(OBJECT, release).standing
 
 /** Returns the differences. @param earlier those of the previous comparison */
 export function judgeStandings(seen: Observations, earlier: ReadonlySet<string>): Set<string> {
@@ -115,7 +115,7 @@ function expectNoHalt(seen: Observations, machine: Machine, release: ShippedRele
 /** Judges the first peer that calls a release cleared. The others take its word. */
 export function judgeClearing(seen: Observations, machine: Machine): void {
   const { chronicle, journal } = seen
-  const { releases: facts } = (machine.peer as Peer).annexOf(machine.id)
+  const { releases: facts } = (machine.peer as Peer).queries.annexOf(machine.id)
   for (const release of chronicle.releases) {
     if (release.wasCleared || !showsCleared(facts, release.entry)) continue
     const report = (text: string): void =>

@@ -54,7 +54,7 @@ export class Troubles {
   /** Whether the release is cleared, and has stayed up or served requests, as far as this host can find out. */
   #isExcused(kind: TroubleKind, machine: Machine, release: ShippedRelease): boolean {
     const { running, told } = this.#seen
-    const near = running.filter((one) => one === machine || (machine.peer as Peer).neighbours.has(one.id))
+    const near = running.filter((one) => one === machine || (machine.peer as Peer).queries.neighbours.has(one.id))
     const informed = near.map(({ index }) => told[index]!).filter(({ cleared }) => cleared.has(release))
     if (informed.length === 0) return false
     if (REQUEST_TROUBLES.includes(kind)) return informed.some(({ answered }) => answered.has(release))

@@ -25,7 +25,7 @@ function open(releases: number, keepReleases?: number): ServiceHosts {
 
 /** The keepers store a first version for good, because it might be that of a hand-written program (B2). */
 function listStored({ network }: ServiceHosts, host = 'peer-a'): number[] {
-  const { pieces } = network.peer(host)
+  const { pieces } = network.peer(host).queries
   return network.world.entries
     .filter(({ manifest }) => pieces.hasPieces(manifest.bundle.sha256))
     .map(({ version }) => version)
@@ -66,7 +66,10 @@ describe('B13 the kept releases', () => {
       const { durable } = hosts.network.driver(host)
       const { facts, soaks } = durable.get(RELEASE_FACTS) as StoredMemory
       // A running peer also learns the facts again, which would hide a ledger that ignores them.
-      assert.deepEqual(new ReleaseLedger(hosts.network.peer(host).log, facts).listEverServed('Shop'), [6, 5, 4, 3])
+      assert.deepEqual(
+        new ReleaseLedger(hosts.network.peer(host).queries.log, facts).listEverServed('Shop'),
+        [6, 5, 4, 3]
+      )
       durable.set(RELEASE_FACTS, { facts, soaks })
       hosts.network.restart(host)
     }

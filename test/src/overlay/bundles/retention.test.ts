@@ -53,7 +53,7 @@ class OldHand {
   }
 
   holds(version: number): boolean {
-    return this.peer.peer.pieces.hasPieces(this.bundle(version))
+    return this.peer.peer.queries.pieces.hasPieces(this.bundle(version))
   }
 }
 
@@ -132,7 +132,7 @@ describe('retention of bundles (SPEC B)', () => {
     hand.findsNoRoom(2)
     assert.deepEqual(hand.removed, [hand.bundle(1), hand.bundle(2)])
     for (let hour = 0; hour < 5; hour++) hand.passes(HOUR_MS)
-    const { pieces } = hand.peer.peer
+    const { pieces } = hand.peer.peer.queries
     const isAskedFor = [1, 2].some((version) => pieces.pieceCounts(hand.bundle(version))[0] > 0)
     assert.equal(isAskedFor, false)
   })
@@ -143,8 +143,8 @@ describe('retention of bundles (SPEC B)', () => {
     peer.load()
     peer.step({ type: 'clock', aheadMs: HOUR_MS })
     peer.step({ type: 'boot', bundles: [{ bundle: sha256, pieces: new Uint8Array([1]), unpacked: true }] })
-    assert.equal(peer.peer.pieces.isReady(sha256), true)
-    assert.equal(peer.peer.timeAt(peer.now), peer.now + HOUR_MS)
+    assert.equal(peer.peer.queries.pieces.isReady(sha256), true)
+    assert.equal(peer.peer.queries.timeAt(peer.now), peer.now + HOUR_MS)
   })
 
   it('O1, D10: code that has to be unpacked again is unpacked before its object starts', () => {
@@ -178,7 +178,7 @@ describe('retention of bundles (SPEC B)', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
-    const { pieces } = hand.peer.peer
+    const { pieces } = hand.peer.peer.queries
     const remove = pieces.remove.bind(pieces)
     pieces.remove = () => false
     hand.passes(700_000)
@@ -197,14 +197,14 @@ describe('retention of bundles (SPEC B)', () => {
       [1, 2, 3, 4, 5].map((version) => hand.holds(version)),
       [false, false, true, true, true]
     )
-    assert.equal(hand.peer.peer.objects.get(OBJECT)?.state.current?.version, 3)
+    assert.equal(hand.peer.peer.queries.objects.get(OBJECT)?.state.current?.version, 3)
   })
 
   it("B1, R3: a peer from another branch needs the past SOs of the chain's versions", () => {
     const peer = new LonePeer()
     peer.installed()
     for (let version = 2; version <= 3; version++) peer.inject({ when: manual(), constraints: [] })
-    const { log } = peer.peer
+    const { log } = peer.peer.queries
     const current = { version: 2, entry: 'f'.repeat(64), attempt: 2 }
     const pastOf = (version: number) => (version === 3 ? [1, 2] : [1])
     const onBranch = { state: { ...emptyObject(OBJECT), current }, pastOf }
@@ -223,7 +223,7 @@ describe('retention of bundles (SPEC B)', () => {
     const peer = new LonePeer()
     peer.installed()
     for (let version = 2; version <= 3; version++) peer.inject({ when: manual(), constraints: [] })
-    const { log } = peer.peer
+    const { log } = peer.peer.queries
     const [, second] = log.chain
     const current = { version: 2, entry: 'f'.repeat(64), attempt: 2 }
     const needs = (entry: string) => {
@@ -240,8 +240,8 @@ describe('retention of bundles (SPEC B)', () => {
     peer.installed()
     const second = peer.inject({ when: manual(), constraints: [] })
     peer.inject({ when: manual(), constraints: [] }, [second])
-    const { log } = peer.peer
-    const { state } = peer.peer.objects.get(OBJECT)!
+    const { log } = peer.peer.queries
+    const { state } = peer.peer.queries.objects.get(OBJECT)!
     const needed = (...past: number[]) =>
       upgradePath({ state, pastOf: () => past }, log.schema.at(OBJECT, 3)!, log).map((one) => one.version)
     assert.deepEqual([needed(1, 2), needed(2), needed()], [[2, 3], [3], [3]])

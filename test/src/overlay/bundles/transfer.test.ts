@@ -361,7 +361,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(isTold('runs a fork', { version: 1, entry: 'f'.repeat(16) }), true)
     const fork = { version: 1, hash: 'f'.repeat(64) }
     assert.equal(isTold('waits for a fork', { target: 1, phase: 'waiting' }, fork), true)
-    assert.ok(peer.peer.pieces.isSeeder('runs', entry.manifest.bundle.sha256), 'it can be asked for pieces')
+    assert.ok(peer.peer.queries.pieces.isSeeder('runs', entry.manifest.bundle.sha256), 'it can be asked for pieces')
     peer.state({ what: 'leave', peer: 'leaves' })
     assert.equal(isTold('leaves', runs), true)
   })

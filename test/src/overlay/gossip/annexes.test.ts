@@ -33,7 +33,7 @@ describe('annexes between peers (SPEC O29)', () => {
     say(fleet, 'peerOne', undefined)
     fleet.run(2 * MINUTE_MS)
     assert.equal(fleet.annex('peerThree', 'peerOne')?.relays, undefined)
-    assert.equal(fleet.peer('peerThree').view.get('peerOne')?.addresses[0], 'address of peerOne')
+    assert.equal(fleet.peer('peerThree').queries.view.get('peerOne')?.addresses[0], 'address of peerOne')
   })
 
   it('without annexes no message contains a field for them, and equal annexes end a round', () => {
@@ -60,7 +60,7 @@ describe('annexes between peers (SPEC O29)', () => {
     chain('peerOne', 'peerOld', 'peerTwo')
     say(fleet, 'peerOne', RELAYS)
     fleet.run(5 * MINUTE_MS)
-    assert.ok(fleet.peer('peerTwo').view.get('peerOne'))
+    assert.ok(fleet.peer('peerTwo').queries.view.get('peerOne'))
     assert.equal(fleet.annex('peerTwo', 'peerOne'), undefined)
     const toOld = fleet.sent.filter(({ from, to }) => [from, to].includes('peerOld'))
     assert.ok(toOld.length > 0 && toOld.every(({ message }) => !('annexes' in message)))
@@ -149,7 +149,7 @@ describe('annexes between peers (SPEC O29)', () => {
     let records = 0
     let annexes = 0
     for (const name of names)
-      for (const { record } of fleet.peer(name).view.all()) {
+      for (const { record } of fleet.peer(name).queries.view.all()) {
         // In a large fleet the records of strangers may be old.
         if (record.counter < fleet.annex(record.peer, record.peer)!.counter) continue
         records += 1
@@ -168,7 +168,7 @@ describe('annexes between peers (SPEC O29)', () => {
     for (const name of names) {
       fleet.restart(name)
       fleet.run(MINUTE_MS)
-      const neighbours = fleet.peer(name).neighbours.all()
+      const neighbours = fleet.peer(name).queries.neighbours.all()
       assert.notEqual(neighbours.length, 0)
       assert.deepEqual(
         neighbours.filter((one) => fleet.annex(one, name) === undefined),
@@ -195,7 +195,7 @@ describe('annexes between peers (SPEC O29)', () => {
     chain('peerOne', 'peerTwo')
     say(fleet, 'peerOne', RELAYS)
     fleet.run(MINUTE_MS)
-    const { view } = fleet.peer('peerTwo')
+    const { view } = fleet.peer('peerTwo').queries
     assert.notEqual(view.annexes.digest, undefined)
     view.drop('peerOne')
     assert.equal(view.annexes.digest, undefined)

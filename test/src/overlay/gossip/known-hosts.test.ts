@@ -9,7 +9,7 @@ const MINUTE_MS = 60_000
 const DAY_MS = 24 * 60 * MINUTE_MS
 
 const listOthers = ({ peer }: LonePeer): string[] =>
-  peer.knownRecords().flatMap((record) => (record.peer === peer.id ? [] : record.peer))
+  peer.queries.knownRecords().flatMap((record) => (record.peer === peer.queries.id ? [] : record.peer))
 const listStored = ({ durable }: LonePeer): string[] => [...durable.keys()].filter((key) => key.includes('/record/'))
 
 function meet(peers: readonly string[], init: Partial<PeerInit> = {}): LonePeer {
@@ -25,7 +25,7 @@ describe('known hosts', () => {
   it('S7: after a start, a host has answered once it knows the same, or the start is over', () => {
     for (const isOver of [false, true]) {
       const { peer } = meet(['near', 'far'])
-      const { statements, log } = peer
+      const { statements, log } = peer.queries
       const changes: string[] = []
       const context = {
         statements,
@@ -33,10 +33,10 @@ describe('known hosts', () => {
         time: SETTLE_MS,
         report: (change: string) => changes.push(change)
       }
-      const hosts = new KnownHosts(context as never, peer.view, new Map())
+      const hosts = new KnownHosts(context as never, peer.queries.view, new Map())
       assert.equal(hosts.tick(0), SETTLE_MS)
-      for (const host of ['near', 'far']) hosts.learn({ signed: peer.view.signed(host)!, annex: undefined }, 0)
-      const same = { statements: statements.digest, records: peer.view.digest }
+      for (const host of ['near', 'far']) hosts.learn({ signed: peer.queries.view.signed(host)!, annex: undefined }, 0)
+      const same = { statements: statements.digest, records: peer.queries.view.digest }
       hosts.onSummary('near', same)
       hosts.onSummary('far', { ...same, statements: 'with a pause' })
       hosts.onSummary('far', { ...same, records: 'with a failure' })
@@ -56,10 +56,13 @@ describe('known hosts', () => {
     for (let night = 0; night < 2; night++) {
       lone.now += 30 * DAY_MS
       lone.restart()
-      assert.deepEqual([listOthers(lone), lone.peer.lastSeenAt('till'), lone.peer.view.size], [['till'], seenAt, 1])
+      assert.deepEqual(
+        [listOthers(lone), lone.peer.queries.lastSeenAt('till'), lone.peer.queries.view.size],
+        [['till'], seenAt, 1]
+      )
     }
     lone.hear('till', { incarnation: 2 })
-    assert.deepEqual([lone.peer.isRemembered('till'), lone.peer.lastSeenAt('till')], [false, lone.now])
+    assert.deepEqual([lone.peer.queries.isRemembered('till'), lone.peer.queries.lastSeenAt('till')], [false, lone.now])
   })
 
   it('O31: a clean stop stores a host that was heard of a moment ago', () => {
@@ -76,7 +79,7 @@ describe('known hosts', () => {
     lone.passes(DAY_MS)
     lone.now += DAY_MS
     lone.restart()
-    assert.equal(lone.peer.lastSeenAt('till'), lone.now - DAY_MS)
+    assert.equal(lone.peer.queries.lastSeenAt('till'), lone.now - DAY_MS)
   })
 
   it('O31: the time at which a neighbour lost a distant host outlasts a restart, unless it is in the future', () => {
@@ -85,19 +88,19 @@ describe('known hosts', () => {
     const at = Math.floor(lone.now / 1000)
     const lost = [at, 2 * at].map((one) => ({ peer: 'till', incarnation: 1, alive: 0, at: one }))
     const annex = lone.world.authorityOf().sealAnnex({ peer: 'near', incarnation: 1, counter: 1, lost })
-    const record = lone.peer.view.signed('near')!.bytes
+    const record = lone.peer.queries.view.signed('near')!.bytes
     lone.step({ type: 'message', from: 'near', message: { kind: 'halt', record, annex, ageMs: 0 } })
-    assert.equal(lone.peer.lastSeenAt('till'), 1000 * at)
+    assert.equal(lone.peer.queries.lastSeenAt('till'), 1000 * at)
     lone.passes(MINUTE_MS)
     lone.step({ type: 'stopping' })
     lone.restart()
-    assert.equal(lone.peer.lastSeenAt('till'), 1000 * at)
+    assert.equal(lone.peer.queries.lastSeenAt('till'), 1000 * at)
   })
 
   it('O31: a host stays listed after days of silence', () => {
     const lone = meet(['till'])
     for (let day = 0; day < 10; day++) lone.passes(DAY_MS)
-    assert.deepEqual([listOthers(lone), lone.peer.isRemembered('till')], [['till'], true])
+    assert.deepEqual([listOthers(lone), lone.peer.queries.isRemembered('till')], [['till'], true])
   })
 
   it('O31: a host that was removed or has left is forgotten', () => {

@@ -20,7 +20,7 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
     const { network } = hosts
     for (const [name, entries] of Object.entries({ left, right })) {
       const { peer } = network.add(name, undefined, { classes: [] })
-      for (const entry of entries) peer.log.add(entry)
+      for (const entry of entries) peer.queries.log.add(entry)
     }
     network.join('left', 'right')
     hosts.settle()
@@ -39,7 +39,7 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
 
   it('O4: a peer that catches up sends no entries back, and gets few of them twice', () => {
     meet(chain, chain.slice(0, MAX_DELTA_ENTRIES + 1))
-    assert.equal(hosts.network.peer('right').log.size, LENGTH)
+    assert.equal(hosts.network.peer('right').queries.log.size, LENGTH)
     assert.equal(countSent('right'), 0)
     assert.ok(countSent('left') < 1.5 * LENGTH, `${countSent('left')} entries were sent`)
   })
@@ -49,7 +49,7 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
     const targets = new Set<number>()
     meet(chain, [])
     const { peer } = network.add('new')
-    network.onStep = () => void targets.add(peer.objects.get('Shop')?.record().target ?? 0)
+    network.onStep = () => void targets.add(peer.queries.objects.get('Shop')?.record().target ?? 0)
     network.join('new', 'left')
     hosts.settle()
     assert.deepEqual([...targets], [0, LENGTH])
@@ -57,6 +57,6 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
 
   it('O4: both sides learn of a fork at its end', () => {
     meet([...chain, follow(chain.at(-1)!, 'left')], [...chain, follow(chain.at(-1)!, 'right')])
-    for (const name of ['left', 'right']) assert.equal(hosts.network.peer(name).log.fork.length, 2)
+    for (const name of ['left', 'right']) assert.equal(hosts.network.peer(name).queries.log.fork.length, 2)
   })
 })

@@ -47,7 +47,7 @@ class Pushing {
 
   upgrade(): void {
     for (let commands = 0; commands < 20 && this.lone.commands.length > 0; commands++) this.lone.answerNext()
-    assert.equal(this.lone.peer.versionVector[OBJECT]!.version, 2)
+    assert.equal(this.lone.peer.queries.versionVector[OBJECT]!.version, 2)
   }
 
   /** Lets time pass, and returns what each push in that time said. */

@@ -9,8 +9,8 @@ describe('history of a peer', () => {
     const entry = lone.installed()
     lone.passes(60_000)
     lone.state({ what: 'pause', target: null })
-    const [pause] = [...lone.peer.statements.all()]
-    const heard = () => [entry.hash, pause!.hash].map((hash) => lone.peer.history.receivedAt(hash))
+    const [pause] = [...lone.peer.queries.statements.all()]
+    const heard = () => [entry.hash, pause!.hash].map((hash) => lone.peer.queries.history.receivedAt(hash))
     assert.deepEqual(heard(), [at, at + 60_000])
     lone.passes(60_000)
     lone.restart()
@@ -27,13 +27,13 @@ describe('history of a peer', () => {
     lone.answer('drain')
     lone.passes(3_000)
     lone.answer('transform', { ok: false, reason: 'the TF threw' })
-    const [first, second] = lone.peer.history.upgrades
+    const [first, second] = lone.peer.queries.history.upgrades
     assert.deepEqual([first!.from, first!.version, first!.result], [0, 1, 'upgraded'])
     assert.deepEqual([second!.from, second!.version, second!.result, second!.reason], [1, 2, 'failed', 'the TF threw'])
     const { warming, draining, transforming } = second!.phases
     assert.deepEqual([warming, draining, transforming], [100, 20, 3_000])
     lone.restart()
-    assert.deepEqual(lone.peer.history.upgrades, [first, second])
+    assert.deepEqual(lone.peer.queries.history.upgrades, [first, second])
   })
 
   it('keeps only the newest 64 entries and statements and the last 32 upgrades', () => {
@@ -41,15 +41,15 @@ describe('history of a peer', () => {
     lone.installed()
     for (let index = 0; index < 80; index++) lone.state({ what: 'leave', peer: `peer-other-${index}` })
     assert.equal([...lone.durable.keys()].filter((key) => key.startsWith('heard/')).length, 64)
-    const [oldest] = [...lone.peer.statements.all()]
-    assert.equal(lone.peer.history.receivedAt(oldest!.hash), undefined)
+    const [oldest] = [...lone.peer.queries.statements.all()]
+    assert.equal(lone.peer.queries.history.receivedAt(oldest!.hash), undefined)
   })
 
   it('the record says since when an object has been waiting, why, and for which statement', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.state({ what: 'pause', target: null })
-    const [pause] = [...lone.peer.statements.all()]
+    const [pause] = [...lone.peer.queries.statements.all()]
     lone.inject()
     const since = Math.floor(lone.now / 1000)
     const { why, phase } = lone.record!.objects[OBJECT]!

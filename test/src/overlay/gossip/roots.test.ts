@@ -47,32 +47,32 @@ function start(size: number, files: readonly Uint8Array[] = [], tickets: readonl
 }
 
 function restart(fleet: PeerNetwork, n: number, rootsFile = rootBytes): Peer {
-  const { id } = fleet.peers[n - 1]!
+  const { id } = fleet.peers[n - 1]!.queries
   fleet.driver(id).authority = signingOf(n, rootsFile)
   fleet.restart(id)
   fleet.run(2000)
   return fleet.peer(id)
 }
 
-const versionsIn = (fleet: PeerNetwork): number[] => fleet.peers.map((peer) => peer.roots.head.version)
+const versionsIn = (fleet: PeerNetwork): number[] => fleet.peers.map((peer) => peer.queries.roots.head.version)
 
 describe('roots between peers', () => {
   it('T13, O27: a peer that was down for five rotations catches up, and receives everything that was signed since', () => {
     const fleet = start(3)
     const [first, second, third] = fleet.peers as [Peer, Peer, Peer]
-    fleet.off.add(third.id)
+    fleet.off.add(third.queries.id)
     for (let n = 1; n <= 5; n++) {
-      const root = next(first.roots.trust.root as ParsedRoot, [], n < 5 ? fleet.now + 5000 : FAR)
-      assert.match(fleet.driver(first.id).submit('root', root), /^root \d /)
+      const root = next(first.queries.roots.trust.root as ParsedRoot, [], n < 5 ? fleet.now + 5000 : FAR)
+      assert.match(fleet.driver(first.queries.id).submit('root', root), /^root \d /)
     }
-    assert.match(fleet.driver(first.id).submit('statement', pause(1, operators[5]!)), /^pause/)
+    assert.match(fleet.driver(first.queries.id).submit('statement', pause(1, operators[5]!)), /^pause/)
     fleet.run(30_000)
     assert.deepEqual(versionsIn(fleet), [6, 6, 1])
-    assert.equal(second.statements.size, 1)
+    assert.equal(second.queries.statements.size, 1)
     const back = restart(fleet, 3)
     fleet.run(30_000)
     assert.deepEqual(versionsIn(fleet), [6, 6, 6])
-    assert.equal(back.statements.size, 1)
+    assert.equal(back.queries.statements.size, 1)
     assert.deepEqual(fleet.blamed, [])
     // Each root but the last raised an alarm before its expiry.
     assert.deepEqual([...new Set(fleet.alarms)], ['RootExpires'])
@@ -80,11 +80,11 @@ describe('roots between peers', () => {
 
   it('T13: roots survive a restart, including the roots from the root file', () => {
     const fleet = start(1)
-    fleet.driver(fleet.peers[0]!.id).submit('root', next(trust.root))
+    fleet.driver(fleet.peers[0]!.queries.id).submit('root', next(trust.root))
     restart(fleet, 1)
     assert.deepEqual(versionsIn(fleet), [2])
-    const three = next(fleet.peers[0]!.roots.trust.root as ParsedRoot)
-    const file = [trust.root, ...fleet.peers[0]!.roots.trust.roots.slice(1)].map(({ bytes }) =>
+    const three = next(fleet.peers[0]!.queries.roots.trust.root as ParsedRoot)
+    const file = [trust.root, ...fleet.peers[0]!.queries.roots.trust.roots.slice(1)].map(({ bytes }) =>
       new TextDecoder().decode(bytes)
     )
     restart(fleet, 1, new TextEncoder().encode(`[${[...file, new TextDecoder().decode(three)].join()}]`))
@@ -97,11 +97,11 @@ describe('roots between peers', () => {
     const [peer] = fleet.peers as [Peer]
     const two = next(trust.root)
     const skipped = next(trust.withRoot(two).root)
-    assert.match(fleet.driver(peer.id).submit('root', skipped), /^StaleParent: root 3: .*root 2\b/)
-    assert.match(fleet.driver(peer.id).submit('root', next(trust.root, [], 1000)), /^Expired/)
-    assert.match(fleet.driver(peer.id).submit('root', new Uint8Array(10)), /^Malformed/)
-    assert.match(fleet.driver(peer.id).submit('root', two), /^root 2/)
-    assert.match(fleet.driver(peer.id).submit('root', two), /^root 2 .* already known/, 'once more is no harm')
+    assert.match(fleet.driver(peer.queries.id).submit('root', skipped), /^StaleParent: root 3: .*root 2\b/)
+    assert.match(fleet.driver(peer.queries.id).submit('root', next(trust.root, [], 1000)), /^Expired/)
+    assert.match(fleet.driver(peer.queries.id).submit('root', new Uint8Array(10)), /^Malformed/)
+    assert.match(fleet.driver(peer.queries.id).submit('root', two), /^root 2/)
+    assert.match(fleet.driver(peer.queries.id).submit('root', two), /^root 2 .* already known/, 'once more is no harm')
   })
 
   it('O27: a broadcast that is signed under an unknown root causes no disconnect, and arrives together with the root', () => {
@@ -110,21 +110,21 @@ describe('roots between peers', () => {
     const two = trust.withRoot(next(trust.root))
     const said = pause(1, operators[1]!)
     assert.equal(second.judge('statement', said), 'ignore')
-    fleet.off.add(second.id)
-    fleet.driver(first.id).submit('root', two.root.bytes)
-    fleet.driver(first.id).submit('statement', said)
-    fleet.off.delete(second.id)
-    fleet.step(second.id, { type: 'published', from: first.id, topic: 'statement', bytes: said })
+    fleet.off.add(second.queries.id)
+    fleet.driver(first.queries.id).submit('root', two.root.bytes)
+    fleet.driver(first.queries.id).submit('statement', said)
+    fleet.off.delete(second.queries.id)
+    fleet.step(second.queries.id, { type: 'published', from: first.queries.id, topic: 'statement', bytes: said })
     fleet.run(100)
     assert.deepEqual(versionsIn(fleet), [2, 2])
-    assert.equal(second.statements.size, 1)
+    assert.equal(second.queries.statements.size, 1)
     assert.deepEqual(fleet.blamed, [])
     assert.equal(second.judge('statement', said), 'accept')
     // After four broadcasts with keys that no root lists the peer is blamed: it has no newer root.
     for (let n = 0; n < 8; n++)
-      fleet.step(second.id, {
+      fleet.step(second.queries.id, {
         type: 'published',
-        from: first.id,
+        from: first.queries.id,
         topic: 'statement',
         bytes: pause(n + 2, testSigner(99))
       })
@@ -135,24 +135,26 @@ describe('roots between peers', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
     const old = pause(1, testSigner(5))
-    fleet.off.add(second.id)
-    fleet.driver(first.id).submit('statement', old)
+    fleet.off.add(second.queries.id)
+    fleet.driver(first.queries.id).submit('statement', old)
     const { hash } = trust.openStatement(old)
-    fleet.driver(first.id).submit('root', next(trust.root))
+    fleet.driver(first.queries.id).submit('root', next(trust.root))
     assert.deepEqual(fleet.alarms, ['Lapsed'])
-    assert.deepEqual(first.roots.lapsed(), [hash])
+    assert.deepEqual(first.queries.roots.lapsed(), [hash])
     restart(fleet, 2)
     fleet.run(60_000)
     assert.deepEqual(versionsIn(fleet), [2, 2])
-    assert.deepEqual([first.statements.size, fleet.peers[1]!.statements.size], [1, 0])
-    assert.equal(restart(fleet, 1).statements.size, 1, 'after a restart too')
+    assert.deepEqual([first.queries.statements.size, fleet.peers[1]!.queries.statements.size], [1, 0])
+    assert.equal(restart(fleet, 1).queries.statements.size, 1, 'after a restart too')
     const late = pause(2, testSigner(5))
     assert.equal(fleet.peers[1]!.judge('statement', late), 'ignore')
-    assert.match(fleet.driver(fleet.peers[1]!.id).submit('statement', late), /^Lapsed/)
-    fleet.driver(fleet.peers[0]!.id).submit('root', next(fleet.peers[0]!.roots.trust.root as ParsedRoot, [hash]))
+    assert.match(fleet.driver(fleet.peers[1]!.queries.id).submit('statement', late), /^Lapsed/)
+    fleet
+      .driver(fleet.peers[0]!.queries.id)
+      .submit('root', next(fleet.peers[0]!.queries.roots.trust.root as ParsedRoot, [hash]))
     fleet.run(60_000)
     assert.deepEqual(
-      fleet.peers.map((one) => one.statements.size),
+      fleet.peers.map((one) => one.queries.statements.size),
       [1, 1]
     )
     assert.deepEqual(fleet.blamed, [])
@@ -165,46 +167,46 @@ describe('roots between peers', () => {
     const targets = { keys: fresh.map((one) => one.key), threshold: 2 }
     const one = signEntry(testManifest(trust.fleet), FAR, release.slice(0, 2))
     const { hash } = trust.openEntry(one)
-    fleet.off.add(second.id)
-    fleet.driver(first.id).submit('entry', one)
+    fleet.off.add(second.queries.id)
+    fleet.driver(first.queries.id).submit('entry', one)
     const roles = { ...holdersByRole(trust.root), targets }
     const rotated = (after: ParsedRoot, entries: string[]): Uint8Array =>
       signRoot({ roles, expiresMs: FAR, after: { root: after, entries, statements: [] } }, [holder])
-    fleet.driver(first.id).submit('root', rotated(trust.root, []))
+    fleet.driver(first.queries.id).submit('root', rotated(trust.root, []))
     const [known] = testManifest(trust.fleet).classes
     const next = { version: 2, parent: hash, classes: [{ ...known!, to: 'OtherSet' }] }
     assert.match(
-      fleet.driver(first.id).submit('entry', signEntry(testManifest(trust.fleet, next), FAR, fresh)),
+      fleet.driver(first.queries.id).submit('entry', signEntry(testManifest(trust.fleet, next), FAR, fresh)),
       /^version 2/
     )
-    fleet.off.delete(second.id)
+    fleet.off.delete(second.queries.id)
     fleet.sent.length = 0
     fleet.run(120_000)
     assert.deepEqual(versionsIn(fleet), [2, 2])
-    assert.equal(second.log.head.version, 0)
+    assert.equal(second.queries.log.head.version, 0)
     assert(fleet.sent.length < 100, `${fleet.sent.length} messages`)
-    fleet.driver(first.id).submit('root', rotated(first.roots.trust.root as ParsedRoot, [hash]))
+    fleet.driver(first.queries.id).submit('root', rotated(first.queries.roots.trust.root as ParsedRoot, [hash]))
     fleet.run(60_000)
-    assert.equal(second.log.head.version, 2)
+    assert.equal(second.queries.log.head.version, 2)
     assert.deepEqual(fleet.blamed, [])
   })
 
   it('T15: on a fork each peer keeps the root that it saw first, both raise an alarm, and neither is blamed', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
-    fleet.off.add(second.id)
-    fleet.driver(first.id).submit('root', next(trust.root))
-    fleet.driver(first.id).submit('statement', pause(1, operators[1]!))
-    fleet.off.delete(second.id)
-    fleet.off.add(first.id)
-    fleet.driver(second.id).submit('root', next(trust.root, ['a'.repeat(64)]))
-    fleet.driver(second.id).submit('root', next(second.roots.trust.root as ParsedRoot))
+    fleet.off.add(second.queries.id)
+    fleet.driver(first.queries.id).submit('root', next(trust.root))
+    fleet.driver(first.queries.id).submit('statement', pause(1, operators[1]!))
+    fleet.off.delete(second.queries.id)
+    fleet.off.add(first.queries.id)
+    fleet.driver(second.queries.id).submit('root', next(trust.root, ['a'.repeat(64)]))
+    fleet.driver(second.queries.id).submit('root', next(second.queries.roots.trust.root as ParsedRoot))
     fleet.off.clear()
     fleet.run(120_000)
     assert.deepEqual(versionsIn(fleet), [2, 3])
     assert.deepEqual(fleet.alarms.sort(), ['Fork', 'Fork'])
     assert.deepEqual(fleet.blamed, [])
-    assert.equal(second.statements.size, 0)
+    assert.equal(second.queries.statements.size, 0)
   })
 
   it('T13: the sender of a forged root is disconnected', () => {
@@ -214,7 +216,7 @@ describe('roots between peers', () => {
     const after = { root: trust.root, entries: [], statements: [] }
     const forged = signRoot({ roles, expiresMs: FAR, after }, [testSigner(98)])
     const message = { kind: 'delta' as const, roots: [forged], entries: [], statements: [], records: [], more: false }
-    fleet.step(first.id, { type: 'message', from: second.id, message })
+    fleet.step(first.queries.id, { type: 'message', from: second.queries.id, message })
     assert.match(fleet.blamed.join(), /UnknownKey/)
     assert.deepEqual(versionsIn(fleet), [1, 1])
   })
@@ -243,7 +245,7 @@ describe('roots between peers of a private fleet', () => {
     assert.deepEqual(versionsIn(fleet), [3, 3, 3])
     assert.deepEqual(fleet.blamed, [])
     assert.deepEqual(
-      fleet.peers.map((one) => one.view.size),
+      fleet.peers.map((one) => one.queries.view.size),
       [3, 3, 3]
     )
   })
@@ -277,15 +279,15 @@ describe('an expired root', () => {
     for (let days = 0; days < 15; days++) peer.passes(DAY)
     assert.deepEqual(peer.alarms, ['RootExpires', 'RootExpired'])
     peer.inject()
-    assert.equal(peer.peer.log.head.version, 1)
+    assert.equal(peer.peer.queries.log.head.version, 1)
     peer.state({ what: 'pause', target: null })
-    assert.equal(peer.peer.statements.size, 1)
+    assert.equal(peer.peer.queries.statements.size, 1)
     peer.restart()
     assert(peer.commands.some((one) => one.command === 'start'))
     const renewed = peer.world.makeRoot()
     peer.step({ type: 'inject', request: 1, topic: 'root', bytes: renewed.bytes })
     const again = peer.world.entries[1]!
     peer.step({ type: 'inject', request: 1, topic: 'entry', bytes: again.bytes })
-    assert.equal(peer.peer.log.head.version, 2)
+    assert.equal(peer.peer.queries.log.head.version, 2)
   })
 })

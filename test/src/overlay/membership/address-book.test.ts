@@ -62,6 +62,6 @@ describe('address book', () => {
     assert.deepEqual(dials.at(-1), dials[0])
     network.way('a', 'b')
     network.run(60_000)
-    assert.deepEqual(network.peer('a').membership.book.dialAddresses('b'), ['address of b'])
+    assert.deepEqual(network.peer('a').queries.membership.book.dialAddresses('b'), ['address of b'])
   })
 })

@@ -96,18 +96,18 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
       ...member.receive('x', { kind: 'want', bundle: 'ab'.repeat(32), index: 0 })
     ]
     assert.deepEqual(kindsTo(effects, 'x'), [])
-    assert.equal(member.peer.neighbours.has('x'), false)
-    assert.equal(member.peer.view.get('x'), undefined)
+    assert.equal(member.peer.queries.neighbours.has('x'), false)
+    assert.equal(member.peer.queries.view.get('x'), undefined)
   })
 
   it('A4: a valid ticket admits a peer, whether it arrives alone or in the record of a neighbour request', () => {
     const member = new Member()
     member.connectMember('b')
-    assert.equal(member.peer.neighbours.has('b'), true)
+    assert.equal(member.peer.queries.neighbours.has('b'), true)
     member.connect('c')
     member.receiveAsk('c', member.recordOf('c', member.world.admit('c')))
-    assert.equal(member.peer.neighbours.has('c'), true)
-    assert.deepEqual([...member.peer.view.all()].map(({ record }) => record.peer).sort(), ['b', 'c', 'peer-a'])
+    assert.equal(member.peer.queries.neighbours.has('c'), true)
+    assert.deepEqual([...member.peer.queries.view.all()].map(({ record }) => record.peer).sort(), ['b', 'c', 'peer-a'])
   })
 
   it('A4: a peer is disconnected if its ticket is for another peer, for an operator, or for no fleet', () => {
@@ -117,7 +117,7 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     assert.deepEqual(shows(member.world.admit('b')), ['x'])
     assert.deepEqual(shows(member.world.admit('x', { as: 'operator' })), ['x'])
     assert.deepEqual(shows('made up'), ['x'])
-    assert.equal(member.peer.admission.admits('x'), false)
+    assert.equal(member.peer.queries.admission.admits('x'), false)
   })
 
   it('A4: statements from peers without a ticket are accepted at a limited rate, but their records are not accepted', () => {
@@ -126,16 +126,20 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     member.connect('y')
     const statements = Array.from({ length: STRANGERS_CREDIT }, (_, at) => member.pause(at + 1))
     member.receiveDelta('x', [member.recordOf('z', member.world.admit('z'))], statements)
-    assert.equal(member.peer.statements.size, STRANGERS_CREDIT)
-    assert.equal(member.peer.view.get('z'), undefined)
+    assert.equal(member.peer.queries.statements.size, STRANGERS_CREDIT)
+    assert.equal(member.peer.queries.view.get('z'), undefined)
     member.receiveDelta('y', [], [member.pause(100), member.pause(101)])
-    assert.equal(member.peer.statements.size, STRANGERS_CREDIT, 'the credit is shared by all peers without a ticket')
+    assert.equal(
+      member.peer.queries.statements.size,
+      STRANGERS_CREDIT,
+      'the credit is shared by all peers without a ticket'
+    )
     member.now += 1000
     member.receiveDelta('y', [], [member.pause(102), member.pause(103)])
-    assert.equal(member.peer.statements.size, STRANGERS_CREDIT + 1)
+    assert.equal(member.peer.queries.statements.size, STRANGERS_CREDIT + 1)
     member.connectMember('b')
     member.receiveDelta('b', [], [member.pause(104), member.pause(105)])
-    assert.equal(member.peer.statements.size, STRANGERS_CREDIT + 3, 'members have no such bound')
+    assert.equal(member.peer.queries.statements.size, STRANGERS_CREDIT + 3, 'members have no such bound')
   })
 
   it('A5: a member that passes on the record of a peer without a ticket is not blamed, and the record is not stored', () => {
@@ -143,10 +147,10 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     member.connectMember('b')
     const late = member.world.admit('d', { expires: member.now - 1 })
     assert.deepEqual(blamed(member.receiveDelta('b', [member.recordOf('c'), member.recordOf('d', late)])), [])
-    assert.equal(member.peer.view.get('c'), undefined)
-    assert.equal(member.peer.view.get('d'), undefined)
+    assert.equal(member.peer.queries.view.get('c'), undefined)
+    assert.equal(member.peer.queries.view.get('d'), undefined)
     member.receiveDelta('b', [member.recordOf('e', member.world.admit('e'))])
-    assert.notEqual(member.peer.view.get('e'), undefined)
+    assert.notEqual(member.peer.queries.view.get('e'), undefined)
   })
 
   it('A5: an expired or revoked ticket no longer admits its peer, but a later one does', () => {
@@ -155,13 +159,13 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     member.connectMember('c')
     member.receiveDelta('b', [member.recordOf('d', member.world.admit('d'))])
     assert.deepEqual(blamed(member.receiveDelta('c', [], [member.revoke('c', 1), member.revoke('d', 1)])), ['c'])
-    assert.equal(member.peer.view.get('c'), undefined)
-    assert.equal(member.peer.view.get('d'), undefined)
-    assert.equal(member.peer.neighbours.has('c'), false)
+    assert.equal(member.peer.queries.view.get('c'), undefined)
+    assert.equal(member.peer.queries.view.get('d'), undefined)
+    assert.equal(member.peer.queries.neighbours.has('c'), false)
     member.now += HOUR
     assert.deepEqual(blamed(member.step({ type: 'wake' })), ['b'])
     assert.deepEqual(
-      [...member.peer.view.all()].map(({ record }) => record.peer),
+      [...member.peer.queries.view.all()].map(({ record }) => record.peer),
       ['peer-a']
     )
     member.step({ type: 'disconnected', peer: 'c' })
@@ -169,7 +173,7 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     member.connect('c')
     member.receive('c', { kind: 'ticket', ticket: next })
     member.receiveAsk('c', member.recordOf('c', next, 2))
-    assert.equal(member.peer.neighbours.has('c'), true)
+    assert.equal(member.peer.queries.neighbours.has('c'), true)
   })
 
   it('a new ticket goes to connected peers and into the next record; an invalid one raises an alarm', () => {
@@ -181,7 +185,7 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     assert.equal(member.record?.ticket, renewed)
     member.step({ type: 'ticket', ticket: member.world.admit('b', { number: 3 }) })
     assert.deepEqual(member.alarms, ['NotAdmitted'])
-    assert.equal(member.peer.admission.own?.number, 2)
+    assert.equal(member.peer.queries.admission.own?.number, 2)
   })
 
   it('a ticket raises an alarm a week before its expiry, at its expiry, and when it is revoked', () => {

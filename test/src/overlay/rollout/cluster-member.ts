@@ -60,13 +60,13 @@ export class ClusterMember extends LonePeer {
   }
 
   get shown(): ObjectRecord {
-    return this.peer.versionVector[OBJECT]!
+    return this.peer.queries.versionVector[OBJECT]!
   }
   get pending(): HostCommandName[] {
     return this.commands.map(({ command }) => command)
   }
   get holdsPermit(): boolean {
-    return this.peer.permit.holding
+    return this.peer.queries.permit.holding
   }
 
   /** Injects the next version. With `downgradeTo` it is a rollback. */
@@ -149,7 +149,7 @@ export class ClusterMember extends LonePeer {
 
   /** A neighbour begins anti-entropy, which a peer awaits after its start (S58). */
   hearDigest(): void {
-    const digest = { tips: [this.peer.log.head], statements: [], records: [], room: 0, answer: false }
+    const digest = { tips: [this.peer.queries.log.head], statements: [], records: [], room: 0, answer: false }
     this.step({ type: 'message', from: B, message: { kind: 'digest', ...digest } })
   }
 
@@ -172,7 +172,7 @@ export class ClusterMember extends LonePeer {
         ...said
       }
     ] of this.#others) {
-      const { asking, askedUnder } = this.peer.permit
+      const { asking, askedUnder } = this.peer.queries.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
       const idle = { asking: 0, askedUnder: holds ? 1 : 0, unavailable: 1, holding: holds === true, released: 0 }
       const permit = {

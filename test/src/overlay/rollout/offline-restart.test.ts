@@ -26,7 +26,7 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     network
       .driver(peer)
       .state({ what: 'retry', target: encodeRestartOrder('Shop', { run: 1, incarnation, ...flags }), peer })
-    const { object, sequence } = network.peer(peer).waitingOrders[0]!
+    const { object, sequence } = network.peer(peer).queries.waitingOrders[0]!
     if (command === 'secrets') network.step(peer, { type: 'pass-offline', object, sequence })
   }
 
@@ -61,7 +61,7 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     const hosts = loseThirdHost()
     let mostInTurn = 0
     hosts.network.onStep = () => {
-      const inTurn = HOSTS.filter((host) => hosts.network.peer(host).outage !== undefined)
+      const inTurn = HOSTS.filter((host) => hosts.network.peer(host).queries.outage !== undefined)
       mostInTurn = Math.max(mostInTurn, inTurn.length)
     }
     for (const host of HOSTS) order(hosts, host)
@@ -96,7 +96,7 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
   it('S53: a mark applies only to its own order, which may already be waiting for the permit', () => {
     const hosts = loseThirdHost()
     order(hosts, 'peer-a', 'restart')
-    const { object, sequence } = hosts.network.peer('peer-a').waitingOrders[0]!
+    const { object, sequence } = hosts.network.peer('peer-a').queries.waitingOrders[0]!
     const outcomes = [sequence - 1, sequence].map((marked) => {
       hosts.network.step('peer-a', { type: 'pass-offline', object, sequence: marked })
       hosts.settle()

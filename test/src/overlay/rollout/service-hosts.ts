@@ -97,7 +97,7 @@ export class ServiceHosts {
   }
 
   record(host: Host, object: string): ObjectRecord {
-    return this.network.peer(host).versionVector[object]!
+    return this.network.peer(host).queries.versionVector[object]!
   }
 
   /** Returns the version of a service on each host. */
@@ -110,7 +110,7 @@ export class ServiceHosts {
     const request = { id: host, purpose: 'maintenance' as const, note: '', unlessLeader: false, isForced: false }
     this.network.step(host, { type: 'turn', request })
     this.settle()
-    const hasTurn = this.network.peer(host).outage?.stage === 'working'
+    const hasTurn = this.network.peer(host).queries.outage?.stage === 'working'
     this.network.step(host, { type: 'turn', request: null })
     this.settle()
     return hasTurn
@@ -125,7 +125,7 @@ export class ServiceHosts {
 export function statusOfCore(peer: Peer, now: number, release: string, request?: StatusRequest): Status {
   return statusOf(
     {
-      ...{ peer, now, upMs: 3_600_000, tally: new RolloutProgress().of(peer), problems: [] },
+      ...{ peer: peer.queries, now, upMs: 3_600_000, tally: new RolloutProgress().of(peer.queries), problems: [] },
       ...{
         release,
         http: null,

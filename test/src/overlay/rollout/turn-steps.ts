@@ -27,8 +27,8 @@ export function request(member: ClusterMember, said: Partial<LocalRequest> | nul
   member.exchange()
 }
 
-export const turnOf = ({ peer }: LonePeer) => peer.annexOf(peer.id).turn
-export const outcomeOf = ({ peer }: LonePeer) => peer.annexOf(peer.id).restarts?.[0]?.outcome
+export const turnOf = ({ peer }: LonePeer) => peer.queries.annexOf(peer.queries.id).turn
+export const outcomeOf = ({ peer }: LonePeer) => peer.queries.annexOf(peer.queries.id).restarts?.[0]?.outcome
 
 /** Orders a restart, passes its check, and lets the other members grant the permit. */
 export function orderChecked(member: ClusterMember, flags: Partial<RestartOrder> = {}): void {
@@ -48,13 +48,13 @@ export function crash(member: ClusterMember): void {
   member.step({
     type: 'died',
     object: OBJECT,
-    attempt: member.peer.objects.get(OBJECT)!.state.current!.attempt,
+    attempt: member.peer.queries.objects.get(OBJECT)!.state.current!.attempt,
     reason: 'it exited'
   })
 }
 
-export const conditionOf = ({ peer }: LonePeer) => peer.annexOf(peer.id).conditions?.[OBJECT]
-export const stageOf = ({ peer }: LonePeer) => peer.outage?.stage ?? 'waiting'
+export const conditionOf = ({ peer }: LonePeer) => peer.queries.annexOf(peer.queries.id).conditions?.[OBJECT]
+export const stageOf = ({ peer }: LonePeer) => peer.queries.outage?.stage ?? 'waiting'
 
 export function force(member: LonePeer, sequence = 1_000_000 + ++runs): void {
   member.peer.sign()

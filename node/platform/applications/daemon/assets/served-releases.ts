@@ -1,6 +1,6 @@
 /** Chooses the releases whose assets a host serves and keeps (SPEC Y42). */
 
-import type { Peer } from '../../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../../src/overlay/peer-queries.ts'
 import type { ObjectState } from '../../../../../src/overlay/protocol/lifecycle.ts'
 import type { LineageVersion } from '../../../../../src/upgrade/version-schema.ts'
 
@@ -23,7 +23,7 @@ export interface ServedReleases {
  * @param unexpired the stored entries that were not replaced more than a day ago
  */
 export function chooseReleases(
-  core: Pick<Peer, 'log' | 'isTakenBack'>,
+  core: Pick<PeerQueries, 'log' | 'isTakenBack'>,
   { object, current, phase }: Pick<ObjectState, 'object' | 'current' | 'phase'>,
   ranBefore: string | undefined,
   unexpired: readonly string[]

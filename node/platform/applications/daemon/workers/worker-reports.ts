@@ -1,6 +1,6 @@
 /** Publishes the workers of this peer's applications in its annex, and tells the core which of them keep crashing (SPEC Y39). */
 import type { Logger } from 'pino'
-import type { Peer } from '../../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../../src/overlay/peer-queries.ts'
 import type { WorkerKill, WorkerLabels, WorkerReport } from '../../../../../src/overlay/protocol/annex-reports.ts'
 import type { Event } from '../../../../../src/overlay/protocol/events.ts'
 import { findCrashingWorkers } from '../../../../../src/overlay/rollout/applications/worker-crashes.ts'
@@ -8,7 +8,7 @@ import type { WorkerReports } from './workers.ts'
 
 /** Reports are posted at once, so that they spread no later than the version that they belong to. */
 export function reportWorkers(
-  core: Pick<Peer, 'objects'>,
+  core: Pick<PeerQueries, 'objects'>,
   post: (event: Event) => void,
   log: Logger
 ): (object: string) => WorkerReports {

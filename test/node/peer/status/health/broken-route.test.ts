@@ -17,7 +17,7 @@ const onTrial = (before = comments(5, 200)): Shop => new Shop(true, before)
 const halted = (): Shop => onTrial().serve(5, FAILS, WORKS)
 const causesIn = (shop: Shop): string[] => shop.status('peer-b').halts!.map(({ cause }) => cause)
 const standingsIn = ({ network }: Shop): string[] =>
-  HOSTS.map((host) => network.peer(host).standings.judge('Shop', { version: 2 }).standing)
+  HOSTS.map((host) => network.peer(host).queries.standings.judge('Shop', { version: 2 }).standing)
 const retry = (shop: Shop): void =>
   shop.state({ what: 'retry', target: shop.network.world.entries[1]!.hash, peer: null })
 

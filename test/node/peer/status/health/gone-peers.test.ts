@@ -24,16 +24,18 @@ describe('a peer that is gone permanently', () => {
     fleet.step('peerOne', { type: 'published', from: 'peerTwo', topic: 'statement', bytes })
     fleet.run(1000)
   }
-  const known = (): number => new RolloutProgress().of(fleet.peer('peerOne')).known
+  const known = (): number => new RolloutProgress().of(fleet.peer('peerOne').queries).known
   /** Peers that keep an old version in use. */
   const behind = (): string[] => {
     const peer = fleet.peer('peerOne')
     const schedule = { when: { kind: 'immediately' as const }, constraints: [] }
     const entry = fleet.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: false, past: true })
-    peer.log.add(entry)
-    for (const { record } of peer.view.all())
+    peer.queries.log.add(entry)
+    for (const { record } of peer.queries.view.all())
       Object.assign(record, { objects: { Av1: { version: 1, failed: [], phase: 'idle', target: 0, highest: 1 } } })
-    return new Usage(peer).of([...peer.log.schema.lineages.keys()], entry.version).behind.map((one) => one.peer)
+    return new Usage(peer.queries)
+      .of([...peer.queries.log.schema.lineages.keys()], entry.version)
+      .behind.map((one) => one.peer)
   }
 
   it('is not counted in totals or in version usage once an operator has removed it', () => {

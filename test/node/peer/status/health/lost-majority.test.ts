@@ -24,7 +24,7 @@ const group = 'g'
 describe('a group whose exclusions leave no majority (SPEC P13)', () => {
   describe('its roster', () => {
     let member: LonePeer
-    const lost = () => listRosters(member.peer)[0]!.lostMajority
+    const lost = () => listRosters(member.peer.queries)[0]!.lostMajority
     const exclude = (peer: string) => member.state({ what: 'exclude', group, peer, roster: 1 })
     const sign = (number: number, ...others: string[]) =>
       member.state({ what: 'roster', group, number, members: ['peer-a', 'peer-b', ...others] })

@@ -170,7 +170,7 @@ describe('the alarms of an application', function () {
     const shop = inOutage()
     const restartAfter = (requests: Requests): number[] => {
       shop.serve(MINUTE, requests)
-      for (const host of HOSTS) shop.network.peer(host).objects.get('Shop')!.overlapForRestart()
+      for (const host of HOSTS) shop.network.peer(host).queries.objects.get('Shop')!.overlapForRestart()
       return shop.serve(MINUTE, requests).counts
     }
     assert.deepEqual(restartAfter({}), [2, 2])
@@ -180,7 +180,7 @@ describe('the alarms of an application', function () {
   it('S62: neither a restart nor a day of silence lets a canary pass whose route has not worked again', () => {
     const others: Requests = { 'GET /about': [50, 200] }
     const shop = new Shop(true).serve(4, BAD, GOOD).serve(MINUTE, others)
-    shop.network.peer('peer-a').objects.get('Shop')!.overlapForRestart()
+    shop.network.peer('peer-a').queries.objects.get('Shop')!.overlapForRestart()
     assert.deepEqual(shop.serve(4 * MINUTE, others).versions('Shop'), [2, 1])
     shop.network.run(86_400_000)
     assert.deepEqual(shop.serve(4 * MINUTE, others).versions('Shop'), [2, 1])

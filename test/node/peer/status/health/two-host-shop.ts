@@ -53,7 +53,7 @@ export class Shop extends ServiceHosts {
   }
 
   #count(host: Host, requests: Requests): void {
-    const current = this.network.peer(host).objects.get('Shop')!.state.current!
+    const current = this.network.peer(host).queries.objects.get('Shop')!.state.current!
     const metrics = new CallMetrics({ post: (event) => this.network.step(host, event), quoteError: () => this.error })
     const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: Date.now })
     const counter = served.counterOf('Shop', { ...current, process: this.process }, 1)
@@ -66,7 +66,7 @@ export class Shop extends ServiceHosts {
         watch.end(status === 'left' ? LEFT : undefined, 1)
       }
     metrics.onStopped('Shop', current.attempt)
-    const unchecked = this.network.peer(host).objects.get('Shop')!.traffic?.uncheckedWords ?? []
+    const unchecked = this.network.peer(host).queries.objects.get('Shop')!.traffic?.uncheckedWords ?? []
     const words = unchecked.map((word) => [word, this.privateWords.includes(word) ? '*' : word] as const)
     if (words.length > 0) this.network.step(host, { type: 'route-words', object: 'Shop', words })
   }

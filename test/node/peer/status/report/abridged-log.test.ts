@@ -39,7 +39,7 @@ describe('status: the abridged upgrade log', () => {
     const starts: number[] = []
     const completed = await withWholeLog(hosts.status('peer-a', { abridged: true }), (head, from) => {
       if (starts.push(from) > 1) hosts.ship('Shop')
-      return describePage({ peer: hosts.network.peer('peer-a') }, head, from)
+      return describePage({ peer: hosts.network.peer('peer-a').queries }, head, from)
     })
     assert.deepEqual(starts, [1, PAGE_VERSIONS + 1])
     assert.deepEqual(completed, whole)
@@ -48,7 +48,7 @@ describe('status: the abridged upgrade log', () => {
   it('C75: no page comes from another chain', async () => {
     shipMany()
     const readPage = (_: string, from: number) =>
-      describePage({ peer: hosts.network.peer('peer-a') }, 'f'.repeat(64), from)
+      describePage({ peer: hosts.network.peer('peer-a').queries }, 'f'.repeat(64), from)
     assert.equal(await withWholeLog(hosts.status('peer-a', { abridged: true }), readPage), undefined)
   })
 

@@ -15,7 +15,11 @@ const MAY_BE_OFF_MS = 3 * 86_400_000
 const REPORT_MS = 10_000
 
 class Till extends Peer {
-  readonly lost: LostPeers = new LostPeers({ core: this, stored: [], now: () => this.timeAt(this.now) })
+  readonly lost: LostPeers = new LostPeers({
+    core: this.queries,
+    stored: [],
+    now: () => this.queries.timeAt(this.queries.now)
+  })
 
   override step(event: Event, now: number): Effect[] {
     const effects = super.step(event, now)
@@ -26,9 +30,9 @@ class Till extends Peer {
   status(laterMs = 0): Status {
     const isUnreachable = (peer: string): boolean => this.lost.isUnreachable(peer)
     return statusOf({
-      peer: this,
-      now: this.timeAt(this.now) + laterMs,
-      tally: new RolloutProgress(isUnreachable).of(this),
+      peer: this.queries,
+      now: this.queries.timeAt(this.queries.now) + laterMs,
+      tally: new RolloutProgress(isUnreachable).of(this.queries),
       isUnreachable,
       ...{
         release: '0.0.0',

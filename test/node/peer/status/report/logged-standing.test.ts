@@ -26,9 +26,9 @@ const SECOND = release(RELEASED, {}, { schedule: { when: immediately(), constrai
 
 function statusOf({ hosts }: Shop): Status {
   const peer = hosts[0].peer as Peer
-  const now = peer.timeAt(peer.now)
+  const now = peer.queries.timeAt(peer.queries.now)
   // The status shows the expiry as a date.
-  Object.assign(peer.roots.trust.root, { expires: 2 * now })
+  Object.assign(peer.queries.roots.trust.root, { expires: 2 * now })
   return statusOfCore(peer, now, '0.8.0')
 }
 

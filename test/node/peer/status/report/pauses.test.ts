@@ -30,7 +30,7 @@ describe('the pauses in a status', () => {
   it('do not make a status quadratic in the number of versions after an abort', () => {
     const countLookups = (versions: number): number => {
       const { core } = fleetWithAbort(versions)
-      const get = mock.method(core.peer.log, 'get')
+      const get = mock.method(core.peer.queries.log, 'get')
       core.status()
       return get.mock.callCount()
     }

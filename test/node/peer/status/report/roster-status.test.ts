@@ -8,7 +8,7 @@ describe('the former members for which a group waits (SPEC P10, P12)', () => {
   let member: LonePeer
   const sign = (number: number, ...others: string[]) =>
     member.state({ what: 'roster', group, number, members: ['peer-a', 'peer-b', ...others] })
-  const awaited = () => listRosters(member.peer)[0]!.awaited
+  const awaited = () => listRosters(member.peer.queries)[0]!.awaited
 
   beforeEach(() => {
     member = new LonePeer({ group })

@@ -40,7 +40,7 @@ describe('the status after a rotation', () => {
     ]) {
       const other = new CoreConnection(fleet)
       other.upgrade()
-      other.inject('statement', core.peer.statements.get(stolen)!.bytes)
+      other.inject('statement', core.peer.queries.statements.get(stolen)!.bytes)
       other.inject('root', next(fleet.trust.root, 80, marks!))
       assert.deepEqual(other.status().root.lapsed, lapsed)
     }

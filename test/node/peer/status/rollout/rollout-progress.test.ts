@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { RolloutProgress } from '../../../../../node/peer/status/rollout/rollout-progress.ts'
 import { SigningWorld } from '../../../../../sim/machine/simulated-signatures.ts'
-import type { Peer } from '../../../../../src/overlay/peer.ts'
+import type { PeerQueries } from '../../../../../src/overlay/peer-queries.ts'
 import type { PeerRecord } from '../../../../../src/overlay/protocol/record.ts'
 import { UpgradeLog } from '../../../../../src/upgrade/log.ts'
 
@@ -35,7 +35,7 @@ describe('the progress of a roll-out', () => {
         isGone: () => false,
         timeAt: (time: number) => time
       }
-      return progress.of(peer as unknown as Peer).objects[0]!
+      return progress.of(peer as unknown as PeerQueries).objects[0]!
     }
     after(0, 0, 0)
     assert.equal(after(60_000, 2, 1).leftMs, 90_000)
@@ -81,7 +81,7 @@ describe('the progress of a roll-out', () => {
         isGone: () => false,
         timeAt: () => now
       }
-      return progress.of(peer as unknown as Peer).objects[0]!.leftMs
+      return progress.of(peer as unknown as PeerQueries).objects[0]!.leftMs
     }
     leftMs(0, 0)
     assert.equal(leftMs(2_000, 1, 62_000), null, 'no member has completed its turn, so the pace is unknown')

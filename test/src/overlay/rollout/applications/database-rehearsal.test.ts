@@ -94,7 +94,7 @@ class Fleet extends PeerNetwork {
   }
 
   get versions(): number[] {
-    return this.peers.map(({ versionVector }) => versionVector[OBJECT]!.version)
+    return this.peers.map(({ queries }) => queries.versionVector[OBJECT]!.version)
   }
 }
 

@@ -12,14 +12,14 @@ describe('an overlap of two processes', () => {
   /** Whether each record that the peer has signed since the installation shows the object as serving. */
   let serving: boolean[]
   const names = () => peer.commands.map((one) => one.command)
-  const state = () => peer.peer.objects.get(OBJECT)!.state
+  const state = () => peer.peer.queries.objects.get(OBJECT)!.state
   const stored = () => (peer.durable.get(`object/${OBJECT}`) as ReturnType<typeof state>).current
   const dies = (attempt: number) => peer.step({ type: 'died', object: OBJECT, attempt, reason: 'it exited' })
 
   beforeEach(() => {
     serving = []
     peer = new LonePeer({}, undefined, {
-      onStep: () => serving.push(peer?.peer.objects.get(OBJECT)?.record().serving === true)
+      onStep: () => serving.push(peer?.peer.queries.objects.get(OBJECT)?.record().serving === true)
     })
     peer.inject()
     peer.answerAll('warm', 'transform', 'prove')

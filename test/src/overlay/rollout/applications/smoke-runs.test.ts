@@ -46,7 +46,7 @@ class TestedShop {
   }
 
   standings(version: number): string[] {
-    return HOSTS.map((host) => this.network.peer(host).standings.judge('Shop', { version }).standing)
+    return HOSTS.map((host) => this.network.peer(host).queries.standings.judge('Shop', { version }).standing)
   }
 
   get versions(): number[] {
@@ -127,7 +127,7 @@ describe('L53 the smoke test of a release on real cores', () => {
     const annexes = new Map(HOSTS.map((host) => [host as string, shop.network.signedAnnex(otherThan(host), host)!]))
     shop.ship()
     const { host } = shop.takeRun()
-    const { smokeGate, view, log } = shop.network.peer(otherThan(host))
+    const { smokeGate, view, log } = shop.network.peer(otherThan(host)).queries
     // A record can arrive before the annex that belongs to it.
     const { get } = view.annexes
     view.annexes.get = (peer) => (peer === host ? annexes.get(host) : get.call(view.annexes, peer))

@@ -28,7 +28,7 @@ class Fleet extends PeerNetwork {
   }
 
   count(name: string): number {
-    return this.peer(name).acceptances.length
+    return this.peer(name).queries.acceptances.length
   }
 }
 
@@ -62,7 +62,7 @@ describe('L24: how acceptances spread', () => {
     fleet.add('liar', undefined, { annex: { acceptances } })
     fleet.join('liar', 'old')
     fleet.run(60_000)
-    assert.deepEqual([fleet.peer('a').acceptances.map(({ text }) => text), fleet.blamed], [[genuine], []])
+    assert.deepEqual([fleet.peer('a').queries.acceptances.map(({ text }) => text), fleet.blamed], [[genuine], []])
   })
 
   it('stay where they are stored once their keys are replaced, but spread no further', () => {
@@ -70,7 +70,7 @@ describe('L24: how acceptances spread', () => {
     const bytes = fleet.world.makeAcceptance(fleet.target, ['A:lost:x'])
     fleet.driver('a').submit('acceptance', bytes)
     fleet.driver('a').submit('root', fleet.world.makeRoot().bytes)
-    assert.equal(fleet.peer('a').annexOf('a').acceptances, undefined)
+    assert.equal(fleet.peer('a').queries.annexOf('a').acceptances, undefined)
     fleet.restart('a')
     assert.equal(fleet.count('a'), 1)
     assert.match(fleet.driver('a').submit('acceptance', bytes), /^Lapsed/)

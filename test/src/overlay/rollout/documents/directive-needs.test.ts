@@ -37,7 +37,7 @@ class Fleet extends PeerNetwork {
   }
 
   addHost(name: string, dropsDirectives = true): void {
-    const others = this.peers.map(({ id }) => id)
+    const others = this.ids
     this.add(name, undefined, { annex: { startId: START_ID, obeys: Object.keys(DIRECTIVE_KINDS), dropsDirectives } })
     for (const other of others) this.join(name, other)
     this.run(SETTLE_MS)
@@ -80,7 +80,7 @@ class Fleet extends PeerNetwork {
   order({ hash: target }: Entry, outcome?: RunOutcome, peer = 'a'): string {
     const overrides = this.listOpen('a')
     assert.match(this.direct({ what: 'migrate-again', target, peer, startId: START_ID, overrides }), /accepted/)
-    const run = runIdOf(this.peer('a').directives.at(-1)!)
+    const run = runIdOf(this.peer('a').queries.directives.at(-1)!)
     if (outcome !== undefined) this.end(run, outcome, peer)
     return run
   }
@@ -92,24 +92,24 @@ class Fleet extends PeerNetwork {
   }
 
   isolate(name: string): void {
-    for (const { id } of this.peers) this.cut(name, id)
+    for (const id of this.ids) this.cut(name, id)
   }
 
   reconnect(name: string): void {
-    for (const { id } of this.peers) if (id !== name) this.join(name, id)
+    for (const id of this.ids) if (id !== name) this.join(name, id)
     this.run(6 * SETTLE_MS)
   }
 
   listOpen(name: string): string[] {
-    return this.peer(name).runs!.open.map(({ id }) => id)
+    return this.peer(name).queries.runs!.open.map(({ id }) => id)
   }
 
   get inForce(): number[] {
-    return this.peers.map(({ directivesInForce }) => directivesInForce.length)
+    return this.peers.map(({ queries }) => queries.directivesInForce.length)
   }
 
   get versions(): number[] {
-    return this.peers.map(({ versionVector }) => versionVector[OBJECT]!.version)
+    return this.peers.map(({ queries }) => queries.versionVector[OBJECT]!.version)
   }
 }
 
@@ -153,7 +153,7 @@ describe('T20: dropped directives', function () {
     fleet.reconnect('b')
     const stored = [...fleet.driver('a').durable.keys()].filter((key) => key.startsWith('directive/'))
     assert.deepEqual([fleet.begun.length, fleet.inForce, stored.length], [length, [0, 0], MAX_SPARE_DIRECTIVES])
-    const { facts, overridden } = fleet.peer('a').runs!.stored
+    const { facts, overridden } = fleet.peer('a').queries.runs!.stored
     assert.deepEqual([facts.length, overridden], [1, undefined])
   })
 
@@ -213,7 +213,7 @@ describe('T20: dropped directives', function () {
     fleet.remove('b')
     fleet.release('succeeded')
     fleet.addHost('late')
-    assert.deepEqual([fleet.versions, fleet.peer('late').directives], [[3, 3], []])
+    assert.deepEqual([fleet.versions, fleet.peer('late').queries.directives], [[3, 3], []])
   })
 
   it('include a restore only when its offline host has taken it, and one whose rollback was never sent', () => {
@@ -248,7 +248,7 @@ describe('T20: dropped directives', function () {
     fleet.remove('b')
     fleet.addHost('old', false)
     fleet.run(60_000)
-    assert.equal(fleet.peer('old').directives.length, 3)
+    assert.equal(fleet.peer('old').queries.directives.length, 3)
     for (let count = 3; count < MAX_DIRECTIVES; count++) fleet.order(entry, 'interrupted')
     fleet.run(60_000)
     assert.match(fleet.direct({ what: 'later' }), /^Oversize.* on old .*upstart host update/s)
@@ -262,7 +262,7 @@ describe('T20: dropped directives', function () {
     for (let seed = 1; seed <= 4; seed++) {
       const random = new Generator(seed, 1)
       const fleet = new Fleet()
-      const pickHost = (): string => random.pick(fleet.peers).id
+      const pickHost = (): string => random.pick(fleet.peers).queries.id
       let entry = fleet.release('interrupted')
       for (let round = 0; round < MANY + 20; round++) {
         const outcome = random.chance(0.1) ? 'succeeded' : random.pick<RunOutcome>(['failed', 'interrupted'])
@@ -278,7 +278,7 @@ describe('T20: dropped directives', function () {
         const place = `seed ${seed}, round ${round}`
         assert.equal(fleet.begun.length, length, place)
         assert.ok(Math.max(...fleet.inForce) <= 2, place)
-        for (const { id } of fleet.peers) assert.deepEqual(fleet.listOpen(id), fleet.listOpen('a'), place)
+        for (const id of fleet.ids) assert.deepEqual(fleet.listOpen(id), fleet.listOpen('a'), place)
       }
     }
   })

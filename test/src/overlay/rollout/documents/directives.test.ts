@@ -26,7 +26,7 @@ class Fleet extends PeerNetwork {
   }
 
   listHosting(): string[] {
-    return this.peers.filter(({ objects }) => objects.has(OBJECT)).map(({ id }) => id)
+    return this.ids.filter((id) => this.peer(id).queries.objects.has(OBJECT))
   }
 }
 
@@ -40,7 +40,7 @@ describe('T18: how directives spread', () => {
     fleet.addUpdated('late')
     fleet.run(60_000)
     assert.deepEqual(
-      fleet.peer('late').directives.map(({ body }) => body.what),
+      fleet.peer('late').queries.directives.map(({ body }) => body.what),
       ['later']
     )
     assert.deepEqual([fleet.listHosting(), fleet.blamed], [['old', 'b', 'late'], []])
@@ -54,7 +54,7 @@ describe('T18: how directives spread', () => {
     fleet.direct(REMOVAL)
     fleet.run(600_000)
     assert.deepEqual(fleet.listHosting(), ['old', 'away'])
-    assert.deepEqual(fleet.peer('old').view.get('b')!.objects, {})
+    assert.deepEqual(fleet.peer('old').queries.view.get('b')!.objects, {})
     fleet.restart('away')
     fleet.run(60_000)
     assert.deepEqual([fleet.listHosting(), fleet.annex('a', 'b')!.directives!.offered], [['old'], []])
@@ -71,7 +71,7 @@ describe('T18: how directives spread', () => {
     }
     fleet.addUpdated('late')
     fleet.run(120_000)
-    assert.deepEqual([fleet.peer('late').directives.length, fleet.listHosting(), commands], [13, ['old'], []])
+    assert.deepEqual([fleet.peer('late').queries.directives.length, fleet.listHosting(), commands], [13, ['old'], []])
   })
 
   it('are not taken from an annex unless they are signed, and an empty claim delays an installation only briefly', () => {
@@ -84,7 +84,10 @@ describe('T18: how directives spread', () => {
     fleet.run(10_000)
     fleet.addUpdated('late')
     fleet.run(60_000)
-    assert.deepEqual([fleet.peer('a').directives, fleet.peer('late').versionVector[OBJECT]!.version], [[], 1])
+    assert.deepEqual(
+      [fleet.peer('a').queries.directives, fleet.peer('late').queries.versionVector[OBJECT]!.version],
+      [[], 1]
+    )
   })
 
   it('still apply once their keys are replaced, but spread no further', () => {
@@ -92,9 +95,9 @@ describe('T18: how directives spread', () => {
     const bytes = fleet.world.makeDirective(REMOVAL)
     fleet.driver('a').submit('directive', bytes)
     fleet.driver('a').submit('root', fleet.world.makeRoot().bytes)
-    assert.equal(fleet.peer('a').annexOf('a').directives, undefined)
+    assert.equal(fleet.peer('a').queries.annexOf('a').directives, undefined)
     fleet.restart('a')
-    assert.deepEqual([...fleet.peer('a').removed], [OBJECT])
+    assert.deepEqual([...fleet.peer('a').queries.removed], [OBJECT])
     assert.match(fleet.driver('a').submit('directive', bytes), /^Lapsed/)
   })
 
@@ -106,7 +109,7 @@ describe('T18: how directives spread', () => {
       ).findIndex((answer) => answer.startsWith('Oversize'))
     assert.deepEqual([countAccepted('control'), countAccepted('operator')], [MAX_DIRECTIVES / 2, MAX_DIRECTIVES / 2])
     lone.restart()
-    assert.equal(lone.peer.annexOf(lone.peer.id).directives!.held.length, MAX_DIRECTIVES)
-    assert.match(lone.submit('directive', Buffer.from(lone.peer.directives[0]!.text)), /known here already/)
+    assert.equal(lone.peer.queries.annexOf(lone.peer.queries.id).directives!.held.length, MAX_DIRECTIVES)
+    assert.match(lone.submit('directive', Buffer.from(lone.peer.queries.directives[0]!.text)), /known here already/)
   })
 })

@@ -6,8 +6,8 @@ import { withWaits } from '../../../../../src/overlay/rollout/objects/object-rec
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
 
 const waiting = (init: Partial<PeerInit> = {}) => new LonePeer({ adopt: [OBJECT], ...init })
-const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!
-const step = (peer: LonePeer) => peer.peer.adoptions.get(OBJECT)?.step
+const object = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)!
+const step = (peer: LonePeer) => peer.peer.queries.adoptions.get(OBJECT)?.step
 
 /** @returns why the command is refused, or an empty string if it is accepted */
 function order(peer: LonePeer, what: AdoptionOrder, discardFuture = false): string {
@@ -83,17 +83,17 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     order(peer, 'install')
     peer.answerAll('warm', 'transform')
     peer.answer('prove', { ok: false, reason: 'no shelves' })
-    assert.deepEqual(peer.peer.adoptions.get(OBJECT), { step: 'awaited', failure: 'no shelves' })
+    assert.deepEqual(peer.peer.queries.adoptions.get(OBJECT), { step: 'awaited', failure: 'no shelves' })
     const [abandon] = peer.commands
     assert.equal(abandon?.command === 'abandon' && abandon.adopted, true)
     peer.answer('abandon')
     assert(object(peer).awaitsData)
     assert.equal(order(peer, 'cancel'), '')
-    assert.equal(peer.peer.adoptions.get(OBJECT)?.failure, 'no shelves', 'the cause stays known')
+    assert.equal(peer.peer.queries.adoptions.get(OBJECT)?.failure, 'no shelves', 'the cause stays known')
     order(peer, 'install')
     peer.answerAll('warm', 'transform')
     assert.equal(order(peer, 'cancel'), '')
-    assert.deepEqual(peer.peer.adoptions.get(OBJECT), { step: 'awaited' })
+    assert.deepEqual(peer.peer.queries.adoptions.get(OBJECT), { step: 'awaited' })
   })
 
   it('Z6: a peer that was told to install resumes by itself after a crash', () => {

@@ -107,7 +107,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     for (let index = 0; index < 6; index++) peer.hear(`peer000${index}`, {}, from)
     const simulating = (hours: number) => {
       for (let minute = 0; minute < 60 * hours; minute++) peer.passes(60_000)
-      return peer.peer.census.read(second, OBJECT, peer.now)?.simulate
+      return peer.peer.queries.census.read(second, OBJECT, peer.now)?.simulate
     }
     assert.equal(simulating(1), 0)
     const digest = { kind: 'digest' as const, tips: [], statements: [], records: [], room: 4, answer: false }
@@ -150,7 +150,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.installed()
     peer.simulate = after({ delay: '20m' })
     peer.inject(NEVER)
-    const why = () => peer.peer.objects.get(OBJECT)!.futureSos.reason
+    const why = () => peer.peer.queries.objects.get(OBJECT)!.futureSos.reason
     assert.equal(why(), 'the adapter for version 2: waits until 2027-01-01T00:20:00Z, 20m in all')
     for (let minute = 1; minute <= 15; minute++) peer.passes(60_000)
     peer.restart()
@@ -170,7 +170,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.state({ what: 'pause', target: null })
     peer.inject(NEVER)
     assert.deepEqual(peer.commands, [])
-    assert.match(peer.peer.objects.get(OBJECT)!.futureSos.reason!, /version 2: paused/)
+    assert.match(peer.peer.queries.objects.get(OBJECT)!.futureSos.reason!, /version 2: paused/)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate', { ok: false, reason: 'it threw' })
     peer.passes(60_000)
@@ -335,28 +335,28 @@ describe('future SOs of a branch (SPEC T6, R3)', () => {
     peer.restart()
     peer.answer('clean')
     assert.deepEqual(command(peer, 'start').future, [2])
-    const { state } = peer.peer.objects.get(OBJECT)!
-    assert.equal(peer.peer.log.schemaOf(state.simulated![2]!).at(OBJECT, 2)?.entry.hash, left.hash)
-    assert.ok(neededBundles(peer.peer, peer.peer.objects.values()).has(left.manifest.bundle.sha256))
+    const { state } = peer.peer.queries.objects.get(OBJECT)!
+    assert.equal(peer.peer.queries.log.schemaOf(state.simulated![2]!).at(OBJECT, 2)?.entry.hash, left.hash)
+    assert.ok(neededBundles(peer.peer.queries, peer.peer.queries.objects.values()).has(left.manifest.bundle.sha256))
   })
 
   it('R3: if the fork ends on the other branch, the SO serves no calls, and the upgrade waits for the operator', () => {
     const { peer, left, right } = disputed()
     ended(peer, right, left)
-    assert.equal(peer.peer.log.at(2)?.hash, right.hash)
+    assert.equal(peer.peer.queries.log.at(2)?.hash, right.hash)
     assert.ok(peer.alarms.includes('SimulationWithheld'))
     assert.equal(object(peer).highest, 1)
     const target = right.hash
     peer.state({ what: 'retry', target, discardFuture: true, peer: null })
     assert.deepEqual(command(peer, 'remove').versions, [2])
     peer.answer('remove')
-    assert.deepEqual(peer.peer.objects.get(OBJECT)!.state.futures, [])
+    assert.deepEqual(peer.peer.queries.objects.get(OBJECT)!.state.futures, [])
   })
 
   it('R3: if the fork ends on the branch of the SO, the SO keeps running', () => {
     const { peer, left, right } = disputed()
     ended(peer, left, right)
-    assert.equal(peer.peer.log.at(2)?.hash, left.hash)
+    assert.equal(peer.peer.queries.log.at(2)?.hash, left.hash)
     assert.equal(object(peer).highest, 2)
   })
 })

@@ -5,7 +5,7 @@ import { MILLION, type Schedule } from '../../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
 
 const names = (peer: LonePeer) => peer.commands.map((one) => one.command)
-const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)
+const object = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)
 
 /** Fails every start until the object waits for its next restart. */
 function failStarts(peer: LonePeer): void {
@@ -93,7 +93,7 @@ describe('one object of a peer (SPEC L)', () => {
     const peer = new LonePeer()
     peer.fork(peer.installed())
     assert.deepEqual(peer.alarms, ['Fork'])
-    assert.equal(peer.peer.resolve('Av1', 1)?.entry.hash, object(peer)?.state.current?.entry)
+    assert.equal(peer.peer.queries.resolve('Av1', 1)?.entry.hash, object(peer)?.state.current?.entry)
     peer.restart()
     assert.deepEqual(names(peer), ['clean', 'start'])
     peer.answerAll('clean', 'start')
@@ -113,9 +113,9 @@ describe('one object of a peer (SPEC L)', () => {
     // This entry has the same version as `deep`, and its hash sorts first.
     const end = { parent: right.hash, hash: '1'.padStart(64, '0') }
     peer.fork(deep, { ...end, manifest: { ...deep.manifest, parent: right.hash, replaces, classes } })
-    assert.equal(peer.peer.log.head.hash, end.hash)
+    assert.equal(peer.peer.queries.log.head.hash, end.hash)
     peer.restart()
-    assert.equal(peer.peer.log.head.hash, end.hash)
+    assert.equal(peer.peer.queries.log.head.hash, end.hash)
   })
 
   it('L11: an abort ends the conversion of a state while its object serves', () => {

@@ -28,7 +28,7 @@ function settle(lone: LonePeer): HostCommandName[] {
 function assertEnded(lone: LonePeer): void {
   const { peer, durable } = lone
   assert.deepEqual(
-    [peer.versionVector, peer.annexOf(peer.id).removing, endedObjects(durable)],
+    [peer.queries.versionVector, peer.queries.annexOf(peer.queries.id).removing, endedObjects(durable)],
     [{}, undefined, [OBJECT]]
   )
 }
@@ -52,21 +52,24 @@ describe('S67: the removal of a service from one host', () => {
   it('ends the object and keeps its state, but leaves the service in the fleet', () => {
     const lone = install()
     const before = stateOf(lone)
-    removeFrom(lone, lone.peer.id)
-    const boundMs = lone.peer.limits.drainMs
+    removeFrom(lone, lone.peer.queries.id)
+    const boundMs = lone.peer.queries.limits.drainMs
     assert.deepEqual(lone.commands, [{ command: 'end', object: OBJECT, keep: 1, boundMs, isLocal: true }])
     lone.answer('end')
     for (let starts = 0; starts < 2; starts++) lone.restart()
     inject(lone, ['A'])
     assertEnded(lone)
-    assert.deepEqual([lone.commands, stateOf(lone), lone.peer.log.head.version], [[], before, 2])
+    assert.deepEqual([lone.commands, stateOf(lone), lone.peer.queries.log.head.version], [[], before, 2])
     // Release 0.8.0 would take the objects in this list to be removed from the whole fleet.
-    assert.deepEqual([lone.peer.removed.size, (lone.durable.get('removed') as { ended: string[] }).ended], [0, []])
+    assert.deepEqual(
+      [lone.peer.queries.removed.size, (lone.durable.get('removed') as { ended: string[] }).ended],
+      [0, []]
+    )
   })
 
   it('is completed after a crash', () => {
     const lone = install()
-    removeFrom(lone, lone.peer.id)
+    removeFrom(lone, lone.peer.queries.id)
     lone.restart()
     assert.deepEqual(settle(lone), ['end'])
     assertEnded(lone)
@@ -75,7 +78,7 @@ describe('S67: the removal of a service from one host', () => {
   it('changes nothing on another host', () => {
     const lone = install()
     removeFrom(lone, 'peer-z')
-    assert.deepEqual([lone.commands, lone.peer.versionVector[OBJECT]!.serving], [[], true])
+    assert.deepEqual([lone.commands, lone.peer.queries.versionVector[OBJECT]!.serving], [[], true])
   })
 })
 
@@ -84,8 +87,13 @@ describe('L30: the removal of a service', () => {
     const lone = install()
     const before = stateOf(lone)
     remove(lone)
-    assert.deepEqual(lone.commands, [{ command: 'end', object: OBJECT, keep: 1, boundMs: lone.peer.limits.drainMs }])
-    assert.deepEqual([lone.peer.annexOf(lone.peer.id).removing, endedObjects(lone.durable)], [[OBJECT], []])
+    assert.deepEqual(lone.commands, [
+      { command: 'end', object: OBJECT, keep: 1, boundMs: lone.peer.queries.limits.drainMs }
+    ])
+    assert.deepEqual(
+      [lone.peer.queries.annexOf(lone.peer.queries.id).removing, endedObjects(lone.durable)],
+      [[OBJECT], []]
+    )
     lone.answer('end')
     for (let starts = 0; starts < 2; starts++) lone.restart()
     assertEnded(lone)
@@ -108,7 +116,7 @@ describe('L30: the removal of a service', () => {
         assert.ok(settle(lone).every((name) => name === 'abandon' || name === 'end'))
         assertEnded(lone)
         assert.deepEqual(
-          [stateOf(lone).current, stateOf(lone).phase, lone.peer.outage],
+          [stateOf(lone).current, stateOf(lone).phase, lone.peer.queries.outage],
           [current, { name: 'idle' }, undefined]
         )
       }
@@ -149,7 +157,7 @@ describe('L30: the removal of a service', () => {
     settle(lone)
     assert.match(inject(lone, ['A']), /^UnknownClass: .*has been removed/)
     lone.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes: lone.world.entries[1]!.bytes })
-    assert.deepEqual([lone.peer.log.head.version, lone.commands], [2, []])
+    assert.deepEqual([lone.peer.queries.log.head.version, lone.commands], [2, []])
     assertEnded(lone)
   })
 
@@ -160,7 +168,7 @@ describe('L30: the removal of a service', () => {
     remove(lone)
     settle(lone)
     lone.passes(3_600_000)
-    assert.ok(lone.world.entries.every(({ manifest }) => !lone.peer.pieces.hasPieces(manifest.bundle.sha256)))
+    assert.ok(lone.world.entries.every(({ manifest }) => !lone.peer.queries.pieces.hasPieces(manifest.bundle.sha256)))
   })
 
   it('keeps its bundles for as long as an earlier version of another service can be replaced', () => {
@@ -179,7 +187,7 @@ describe('L30: the removal of a service', () => {
     }
     const isStored = (): boolean => {
       lone.passes(3_600_000)
-      return lone.peer.pieces.hasPieces(lone.world.entries[1]!.manifest.bundle.sha256)
+      return lone.peer.queries.pieces.hasPieces(lone.world.entries[1]!.manifest.bundle.sha256)
     }
     release('B', null)
     release('A', null)
@@ -196,7 +204,7 @@ describe('L30: the removal of a service', () => {
     inject(lone, ['A', 'B'])
     settle(lone)
     inject(lone, ['A'], { schedule: { when: { kind: 'manual' }, constraints: [] } })
-    lone.state({ what: 'abort', target: lone.peer.log.head.hash })
+    lone.state({ what: 'abort', target: lone.peer.queries.log.head.hash })
     const when = { kind: 'afterClass', class: 'Av2', version: 2, success: 1 } as const
     const third = lone.world.makeEntry({
       lineages: ['B'],
@@ -211,7 +219,7 @@ describe('L30: the removal of a service', () => {
     remove(lone)
     settle(lone)
     assert.deepEqual(
-      Object.entries(lone.peer.versionVector).map(([name, { version }]) => [name, version]),
+      Object.entries(lone.peer.queries.versionVector).map(([name, { version }]) => [name, version]),
       [['Bv1', 3]]
     )
   })
@@ -221,7 +229,8 @@ describe('L30: the removal of a service', () => {
       for (const crashes of [false, true])
         it(`${name}${crashes ? ', with a crash' : ''}: it ends the outage, and releases the permit`, () => {
           const member = reach()
-          const isHostAtWork = member.peer.outage?.work === 'maintenance' && member.peer.outage.stage === 'working'
+          const isHostAtWork =
+            member.peer.queries.outage?.work === 'maintenance' && member.peer.queries.outage.stage === 'working'
           remove(member)
           if (crashes) member.restart()
           settle(member)
@@ -229,7 +238,7 @@ describe('L30: the removal of a service', () => {
           if (isHostAtWork) assert.ok(member.holdsPermit)
           request(member, null)
           member.passes(60_000)
-          assert.deepEqual([member.peer.outage, member.holdsPermit, member.pending], [undefined, false, []])
+          assert.deepEqual([member.peer.queries.outage, member.holdsPermit, member.pending], [undefined, false, []])
         })
 
     it('fails a restart order that is waiting or running', () => {
@@ -247,11 +256,11 @@ describe('L30: the removal of a service', () => {
       const member = new ClusterMember()
       member.others({ serving: false })
       request(member)
-      assert.equal(member.peer.outage, undefined)
+      assert.equal(member.peer.queries.outage, undefined)
       remove(member)
       settle(member)
       member.exchange()
-      assert.equal(member.peer.turn?.held?.stage, 'working')
+      assert.equal(member.peer.queries.turn?.held?.stage, 'working')
     })
   })
 

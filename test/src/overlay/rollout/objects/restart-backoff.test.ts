@@ -90,7 +90,7 @@ describe('the recovery of an application (SPEC L4)', () => {
     lone.isRelease = true
     lone.inject()
     answerAll()
-    const hosted = lone.peer.objects.get(OBJECT)!
+    const hosted = lone.peer.queries.objects.get(OBJECT)!
     for (const ms of runsMs) {
       lone.passes(ms)
       lone.step({ type: 'died', object: OBJECT, attempt: hosted.state.current!.attempt, reason: 'it crashed' })

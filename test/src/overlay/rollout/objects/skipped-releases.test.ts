@@ -20,7 +20,7 @@ class ReleasePeer extends LonePeer {
   settle(): number[] {
     const served: number[] = []
     for (let next = this.commands[0]; next !== undefined; next = this.commands[0]) {
-      if (next.command === 'serve') served.push(this.peer.objects.get(OBJECT)!.state.current!.version)
+      if (next.command === 'serve') served.push(this.peer.queries.objects.get(OBJECT)!.state.current!.version)
       this.answerNext()
     }
     return served
@@ -39,7 +39,7 @@ class ReleasePeer extends LonePeer {
   }
 
   get stored(): number[] {
-    const isStored = ({ manifest }: Entry): boolean => this.peer.pieces.hasPieces(manifest.bundle.sha256)
+    const isStored = ({ manifest }: Entry): boolean => this.peer.queries.pieces.hasPieces(manifest.bundle.sha256)
     return this.world.entries.filter(isStored).map(({ version }) => version)
   }
 
@@ -61,7 +61,7 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     const peer = new ReleasePeer()
     peer.failing.add(2)
     peer.release(2)
-    assert.equal(peer.peer.objects.get(OBJECT)?.state.current?.version, 3)
+    assert.equal(peer.peer.queries.objects.get(OBJECT)?.state.current?.version, 3)
   })
 
   it('L26: a peer does not skip a hand-written migration', () => {
@@ -91,7 +91,7 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     peer.state({ what: 'pause', target: null }, 3 * HOUR_MS)
     peer.state({ what: 'pause', target: peer.inject().hash }, HOUR_MS)
     peer.inject()
-    const target = (): number | undefined => peer.peer.objects.get(OBJECT)?.record().target
+    const target = (): number | undefined => peer.peer.queries.objects.get(OBJECT)?.record().target
     // The running release has a timer of its own until it has served for a minute (L52).
     peer.passes(60_000)
     assert.equal(target(), 2)
@@ -118,7 +118,7 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     peer.release(9)
     peer.passes(HOUR_MS)
     assert.deepEqual(peer.stored, [1, 6, 7, 8, 9, 10])
-    assert.equal(peer.peer.objects.get(OBJECT)?.pastOf(10).length, 9)
+    assert.equal(peer.peer.queries.objects.get(OBJECT)?.pastOf(10).length, 9)
   })
 
   it('B1: an upload that does not fit evicts unneeded bundles, then copies, and never the running version', () => {

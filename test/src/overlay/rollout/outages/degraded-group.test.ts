@@ -14,7 +14,7 @@ const OTHERS = {
   'runs release 0.4.0 and is unready': { serving: false, conditions: { [OBJECT]: 'unready' } }
 } as const
 
-const unreadinessOf = ({ peer }: ClusterMember) => peer.annexOf(peer.id).unreadiness?.[OBJECT]
+const unreadinessOf = ({ peer }: ClusterMember) => peer.queries.annexOf(peer.queries.id).unreadiness?.[OBJECT]
 
 function report(member: ClusterMember, more = {}): void {
   const { version } = member.shown
@@ -93,7 +93,7 @@ describe('a degraded group: the member that has failed goes first (SPEC X5)', ()
       else order(member)
       member.passes(120_000)
       member.exchange()
-      assert.deepEqual([unreadinessOf(member), member.pending, member.peer.permit.asking], ['starting', [], 0])
+      assert.deepEqual([unreadinessOf(member), member.pending, member.peer.queries.permit.asking], ['starting', [], 0])
       report(member)
       assert.deepEqual(member.pending, [isRollback ? 'warm' : 'check'])
     }
@@ -171,7 +171,7 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
     member.probe(false)
     member.others(saying('failed'), [B])
     member.answer('after-abort')
-    assert.equal(member.peer.permit.asking, 0)
+    assert.equal(member.peer.queries.permit.asking, 0)
     member.probe(true)
     member.others({}, [B])
     member.exchange()

@@ -18,12 +18,12 @@ describe('planned stops while files are deleted (SPEC D44)', () => {
     assert.equal(outcomeOf(member), 'failed')
     for (const isPeerOnly of [false, true]) {
       request(member, { id: `${isPeerOnly}`, isPeerOnly })
-      assert.equal(member.peer.turn?.refused?.id, `${isPeerOnly}`)
+      assert.equal(member.peer.queries.turn?.refused?.id, `${isPeerOnly}`)
     }
     member.release({}, [second], 1)
     member.probe(false)
     member.passes(DOWN_MS)
-    assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
+    assert.deepEqual([member.pending, member.peer.queries.permit.asking], [[], 0])
     report(member, 'intact')
     assert.notEqual(member.pending.length, 0)
   })
@@ -41,7 +41,7 @@ describe('planned stops while files are deleted (SPEC D44)', () => {
     const member = new ClusterMember({ beforeStop: true })
     report(member, 'open', { id: 'one', isForced: false })
     member.answer('hand-over', { ok: false, reason: 'it broke' })
-    assert.equal(member.peer.objects.get(OBJECT)!.host.deletedFiles!.refusalOf(OBJECT, 'one'), 'it broke')
+    assert.equal(member.peer.queries.objects.get(OBJECT)!.host.deletedFiles!.refusalOf(OBJECT, 'one'), 'it broke')
     report(member, 'open', { id: 'two', isForced: true })
     assert.deepEqual(member.pending, ['drain'])
   })

@@ -13,7 +13,7 @@ describe('a unit under maintenance', () => {
   let member: ClusterMember
 
   function exit(interrupted: boolean): void {
-    const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+    const { attempt } = member.peer.queries.objects.get(OBJECT)!.state.current!
     member.step({ type: 'died', object: OBJECT, attempt, reason: 'it has ended', interrupted })
     for (let waits = 0; member.pending.length === 0 && waits < 30; waits++) member.passes(1_000)
     member.answer('start')

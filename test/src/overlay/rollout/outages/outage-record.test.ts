@@ -17,7 +17,8 @@ describe('the record of an outage (SPEC X21)', () => {
           for (const [key, value] of Object.entries(DISKS[name])) member.durable.set(key, value)
         }
         const { asking } = member.durable.get('permit') as { asking: number }
-        const assertHolds = () => assert.deepEqual([member.holdsPermit, member.peer.permit.asking], [true, asking])
+        const assertHolds = () =>
+          assert.deepEqual([member.holdsPermit, member.peer.queries.permit.asking], [true, asking])
         const work = (): void => {
           for (member.exchange(); member.pending.length > 0; member.exchange()) member.answerNext()
         }
@@ -34,7 +35,7 @@ describe('the record of an outage (SPEC X21)', () => {
         member.probe(true, 60_000)
         member.passes(5_000)
         work()
-        const { state } = member.peer.objects.get(OBJECT)!
+        const { state } = member.peer.queries.objects.get(OBJECT)!
         assert.deepEqual(
           [stageOf(member), member.holdsPermit, state.current!.version, state.handedOver, 'awaitsReady' in state],
           ['waiting', false, name.startsWith('upgrade') ? 2 : 1, undefined, false]

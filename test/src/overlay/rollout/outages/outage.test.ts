@@ -72,7 +72,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
       member.others(LAPSED)
       prepare(member)
       orderChecked(member)
-      assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
+      assert.deepEqual([member.pending, member.peer.queries.permit.asking], [[], 0])
     })
 
   it('P8: a member that has connected again counts as down until it has sent its record', () => {
@@ -80,7 +80,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     member.release()
     for (const type of ['disconnected', 'connected'] as const) member.step({ type, peer: B })
     member.answer('copy')
-    assert.equal(member.peer.permit.asking, 0)
+    assert.equal(member.peer.queries.permit.asking, 0)
     member.exchange()
     assert.deepEqual(member.pending, ['warm'])
   })
@@ -114,7 +114,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     member.prepare()
     crash(member)
     member.answerAll('abandon', 'warm', 'transform', 'prove', 'serve')
-    assert.deepEqual([member.shown.version, member.peer.outage?.basis], [3, 'down'])
+    assert.deepEqual([member.shown.version, member.peer.queries.outage?.basis], [3, 'down'])
   })
 
   it('X5: a unit that keeps crashing counts as unready once it is replaced, until it is stable again', () => {
@@ -148,7 +148,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     member.prepare()
     crash(member)
     member.answerAll('abandon', 'warm', 'transform', 'prove', 'serve')
-    assert.deepEqual([member.shown.version, member.peer.outage?.basis], [3, 'down'])
+    assert.deepEqual([member.shown.version, member.peer.queries.outage?.basis], [3, 'down'])
   })
 
   it('X5: a unit skips the permit only once its control group is known to be empty', () => {
@@ -228,20 +228,20 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
     assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
     member.others(LAPSED)
     member.answerAll('drain', 'start')
-    assert.equal(member.peer.turn?.unordered?.cause, 'hang')
-    const { attempt } = member.peer.permit
+    assert.equal(member.peer.queries.turn?.unordered?.cause, 'hang')
+    const { attempt } = member.peer.queries.permit
     hang(unready(member), false)
     completeRestart(member)
-    assert.equal(member.peer.permit.attempt, attempt)
+    assert.equal(member.peer.queries.permit.attempt, attempt)
   })
 
   it('X2: the request ends when the hook succeeds again', () => {
     const member = new ClusterMember()
     member.others({ denies: true })
     hang(member, true)
-    assert.notEqual(member.peer.permit.asking, 0)
+    assert.notEqual(member.peer.queries.permit.asking, 0)
     member.probe(true)
-    assert.deepEqual([member.pending, member.peer.permit.asking, turnOf(member)], [[], 0, undefined])
+    assert.deepEqual([member.pending, member.peer.queries.permit.asking, turnOf(member)], [[], 0, undefined])
   })
 
   it('X2: a server whose "beforeStop" refuses keeps running for as long as it is ready', () => {
@@ -250,7 +250,7 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
     member.answer('hand-over', { ok: false, reason: 'no' })
     member.answer('after-abort')
     member.passes(3_600_000)
-    assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
+    assert.deepEqual([member.pending, member.peer.queries.permit.asking], [[], 0])
     hang(member, false)
     member.passes(DOWN_MS)
     member.exchange()
@@ -292,7 +292,7 @@ describe('an outage: a drain that takes long (SPEC X7)', () => {
       assert.equal(member.holdsPermit, true)
       member.answerAll('after-abort', 'copy')
       member.passes(29_000)
-      assert.equal(member.peer.permit.asking, 0)
+      assert.equal(member.peer.queries.permit.asking, 0)
       member.passes(1_000)
       member.exchange()
       member.answerAll('warm', 'hand-over', 'drain')
@@ -348,7 +348,7 @@ const STUCK: Record<Stage, Record<string, (member: ClusterMember) => () => void>
     'the end of the turn': (member) => {
       request(member)
       member.decline('hand-over')
-      assert.equal(member.peer.turn?.held, undefined)
+      assert.equal(member.peer.queries.turn?.held, undefined)
       return () => {
         request(member, null)
         member.answer('after-abort')
@@ -451,11 +451,11 @@ describe('an outage: the ways out (SPEC X21)', () => {
       it(`X21: ${way} leads out of "${stage}", without a new permit`, () => {
         const member = new ClusterMember(DRAINS)
         const leave = enter(member)
-        const { attempt } = member.peer.permit
+        const { attempt } = member.peer.queries.permit
         assert.deepEqual([stageOf(member), member.holdsPermit], [stage, stage !== 'waiting'])
         leave()
         assert.deepEqual(
-          [stageOf(member), member.peer.permit.asking, member.peer.permit.attempt],
+          [stageOf(member), member.peer.queries.permit.asking, member.peer.queries.permit.attempt],
           ['waiting', 0, attempt]
         )
       })
@@ -478,10 +478,10 @@ describe('an outage: the ways out (SPEC X21)', () => {
     request(member)
     unready(member).release({}, [faulty])
     assert.deepEqual(member.pending, [])
-    const { attempt } = member.peer.permit
+    const { attempt } = member.peer.queries.permit
     request(member, null)
     member.answerAll('warm', 'drain')
-    assert.deepEqual([member.holdsPermit, member.peer.permit.attempt], [true, attempt])
+    assert.deepEqual([member.holdsPermit, member.peer.queries.permit.attempt], [true, attempt])
   })
 
   it('X7: a unit stays marked as drained until it has stopped', () => {
@@ -531,7 +531,7 @@ describe('an outage: the ways out (SPEC X21)', () => {
     member.probe(true)
     assert.deepEqual([member.holdsPermit, member.shown.serving], [true, false])
     request(member, null)
-    assert.deepEqual([member.holdsPermit, member.peer.permit.askedUnder], [true, 2])
+    assert.deepEqual([member.holdsPermit, member.peer.queries.permit.askedUnder], [true, 2])
     completeRestart(member)
   })
 
@@ -619,7 +619,7 @@ describe('an outage: what follows the work (SPEC X21)', () => {
       const member = new ClusterMember()
       const versionOfOther = (): number => {
         for (member.exchange(); member.pending.length > 0; member.exchange()) member.answerNext()
-        return Object.entries(member.peer.versionVector).find(([name]) => name !== OBJECT)![1].version
+        return Object.entries(member.peer.queries.versionVector).find(([name]) => name !== OBJECT)![1].version
       }
       const releaseOther = (schedule: Schedule): number => {
         const { bytes, version, manifest } = member.world.makeEntry({
@@ -653,6 +653,6 @@ describe('an outage: what follows the work (SPEC X21)', () => {
     lone.durable.delete(OUTAGE)
     lone.restart()
     lone.answerAll('abandon', 'transform', 'prove', 'serve')
-    assert.equal(lone.peer.versionVector[OBJECT]!.version, 2)
+    assert.equal(lone.peer.queries.versionVector[OBJECT]!.version, 2)
   })
 })

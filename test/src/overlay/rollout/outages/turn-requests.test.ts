@@ -29,7 +29,7 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
     const member = new ClusterMember({ leader: true, beforeStop: true, afterAbort: true })
     order(member)
     member.answer('check', { ok: false, reason: 'bad certificate' })
-    assert.deepEqual([outcomeOf(member), member.peer.permit.asking, member.pending], ['failed', 0, []])
+    assert.deepEqual([outcomeOf(member), member.peer.queries.permit.asking, member.pending], ['failed', 0, []])
     orderChecked(member, { unlessLeader: true })
     member.answer('leader')
     assert.deepEqual([outcomeOf(member), member.holdsPermit, member.pending], ['leader', false, []])
@@ -59,7 +59,7 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
     member.others({ denies: true })
     orderChecked(member)
     member.passes(300_000)
-    assert.deepEqual([outcomeOf(member), member.peer.permit.asking], ['lapsed', 0])
+    assert.deepEqual([outcomeOf(member), member.peer.queries.permit.asking], ['lapsed', 0])
   })
 
   it('X22: a crash or a kill fails the restart, and a second restart repairs the member under the same permit', () => {
@@ -74,11 +74,11 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
         member.answer('start')
         member.probe(true)
       }
-      const { asking } = member.peer.permit
+      const { asking } = member.peer.queries.permit
       assert.deepEqual([outcomeOf(member), member.holdsPermit], ['failed', true])
       orderChecked(member)
       member.answerAll('drain', 'start')
-      assert.equal(member.peer.permit.asking, asking)
+      assert.equal(member.peer.queries.permit.asking, asking)
       member.probe(true)
       stayReady(member)
       assert.equal(outcomeOf(member), 'done')
@@ -145,7 +145,7 @@ describe("a member's turn: a broken cluster (SPEC X23)", () => {
     const faulty = member.upgrade()
     member.others({ version: 2 })
     request(member)
-    const { asking } = member.peer.permit
+    const { asking } = member.peer.queries.permit
     const next = member.release({ leader: true })
     member.assertWaits('turn')
     member.release({ leader: true }, [faulty, next])
@@ -155,7 +155,7 @@ describe("a member's turn: a broken cluster (SPEC X23)", () => {
     member.install()
     member.probe(true)
     assert.deepEqual(
-      [member.shown.version, member.peer.permit.asking, turnOf(member)?.stage],
+      [member.shown.version, member.peer.queries.permit.asking, turnOf(member)?.stage],
       [4, asking, 'recovering']
     )
   })
@@ -165,12 +165,15 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
   it('X21, P9: the turn keeps its permit across a reboot for any length of time, even if no member confirms it', () => {
     const member = new ClusterMember()
     request(member, { purpose: 'reboot' })
-    const { asking } = member.peer.permit
+    const { asking } = member.peer.queries.permit
     member.others({ denies: true })
     member.reboot()
     member.probe(true)
     member.passes(86_400_000)
-    assert.deepEqual([member.pending, turnOf(member)?.stage, member.peer.permit.asking], [[], 'working', asking])
+    assert.deepEqual(
+      [member.pending, turnOf(member)?.stage, member.peer.queries.permit.asking],
+      [[], 'working', asking]
+    )
     member.probe(false)
     request(member, null)
     member.passes(86_400_000)
@@ -279,7 +282,7 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
     ) => {
       const member = new ClusterMember({}, 'db.service')
       request(member, said)
-      const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+      const { attempt } = member.peer.queries.objects.get(OBJECT)!.state.current!
       member.step({ type: 'died', object: OBJECT, attempt, reason: 'it has ended', interrupted, cause })
       return member.alarms
     }
@@ -293,7 +296,7 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
     const member = new ClusterMember({}, 'db.service')
     request(member)
     request(member, null)
-    const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+    const { attempt } = member.peer.queries.objects.get(OBJECT)!.state.current!
     member.step({ type: 'died', object: OBJECT, attempt, reason: 'it was restarted', interrupted: true })
     assert.deepEqual([member.alarms, turnOf(member)?.stage], [[], 'recovering'])
   })
@@ -302,7 +305,7 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
     const member = new ClusterMember({ leader: true }, 'db.service')
     request(member, { unlessLeader: true })
     member.answer('leader')
-    assert.partialDeepStrictEqual(member.peer.turn!.refused, { outcome: 'leader', object: OBJECT })
+    assert.partialDeepStrictEqual(member.peer.queries.turn!.refused, { outcome: 'leader', object: OBJECT })
   })
 
   it('X34: a restart stops the unit even between two attempts to watch it', () => {

@@ -19,14 +19,14 @@ describe('leaving (SPEC O12)', () => {
     lone.installed()
     const before = lone.record
     lone.state({ what: 'leave', peer: 'peer-other' })
-    assert.equal(lone.peer.leaving, undefined)
+    assert.equal(lone.peer.queries.leaving, undefined)
     lone.state({ what: 'leave', peer: 'peer-a' })
     assert.equal(lone.record?.left, true)
     assert.ok(lone.record!.counter > before!.counter)
     assert.ok(endsBy(lone))
     lone.load()
-    assert.ok(lone.peer.isAway)
-    assert.match(lone.peer.leaving ?? '', /upstart return/)
+    assert.ok(lone.peer.queries.isAway)
+    assert.match(lone.peer.queries.leaving ?? '', /upstart return/)
     const order = { type: 'inject', request: 3, topic: 'entry', bytes: new Uint8Array(1) } as const
     assert.deepEqual(
       lone.step(order).map((effect) => effect.type === 'answer' && effect.refusal),
@@ -34,12 +34,12 @@ describe('leaving (SPEC O12)', () => {
     )
     // This event makes the peer rejoin the fleet.
     lone.restart()
-    assert.equal(lone.peer.isAway, false)
+    assert.equal(lone.peer.queries.isAway, false)
     assert.equal(lone.record?.left, undefined)
     assert.ok(lone.record!.incarnation > before!.incarnation)
-    assert.equal(lone.peer.leaving, undefined)
+    assert.equal(lone.peer.queries.leaving, undefined)
     lone.answerAll('clean', 'start')
-    assert.equal(lone.peer.objects.get('Av1')?.service, 'serving')
+    assert.equal(lone.peer.queries.objects.get('Av1')?.service, 'serving')
   })
 
   it('O12: after a crash that follows the last record, the next process completes the departure', () => {
@@ -57,7 +57,7 @@ describe('leaving (SPEC O12)', () => {
     lone.inject()
     lone.answerAll('warm')
     lone.state({ what: 'leave', peer: 'peer-a' })
-    assert.match(lone.peer.leaving ?? '', /upgrade of Av1/)
+    assert.match(lone.peer.queries.leaving ?? '', /upgrade of Av1/)
     assert.ok(!endsBy(lone))
     lone.answerAll('drain', 'transform', 'prove')
     assert.equal(lone.record?.left, undefined)
@@ -89,7 +89,7 @@ describe('leaving (SPEC O12)', () => {
     lone.state({ what: 'leave', peer: 'peer-m' })
     lone.state({ what: 'leave', peer: 'peer-a' })
     hears('peer-m', have)
-    assert.match(lone.peer.leaving ?? '', /bundle of version 1$/)
+    assert.match(lone.peer.queries.leaving ?? '', /bundle of version 1$/)
     assert.equal(lone.record?.left, undefined)
     hears('peer-n', have)
     assert.equal(lone.record?.left, true)
@@ -108,7 +108,7 @@ describe('leaving (SPEC O12)', () => {
     hears({ kind: 'neighbour', what: 'ask', urgent: true })
     lone.state({ what: 'leave', peer: 'peer-a' })
     hasBundle(second)
-    assert.match(lone.peer.leaving ?? '', /bundle of version 1$/)
+    assert.match(lone.peer.queries.leaving ?? '', /bundle of version 1$/)
     hasBundle(first)
     assert.equal(lone.record?.left, true)
   })
@@ -123,7 +123,7 @@ describe('leaving (SPEC O12)', () => {
     hears({ kind: 'want', bundle: first!, index: 0 })
     lone.state({ what: 'leave', peer: 'peer-a' })
     lone.answerAll('warm', 'abandon')
-    assert.match(lone.peer.leaving ?? '', /bundle of version 1$/)
+    assert.match(lone.peer.queries.leaving ?? '', /bundle of version 1$/)
     hears({ kind: 'have', bundle: first!, pieces: new Uint8Array([255]) })
     assert.equal(lone.record?.left, true)
   })
@@ -146,12 +146,15 @@ describe('leaving (SPEC O12)', () => {
     }
     lone.state({ what: 'leave', peer: 'peer-a' })
     lone.state({ what: 'roster', group: 'g', number: 2, members: ['peer-b', 'peer-c'] })
-    assert.match(lone.peer.leaving ?? '', /^waits for …peer-b, …peer-c to learn that it has released its permit$/)
+    assert.match(
+      lone.peer.queries.leaving ?? '',
+      /^waits for …peer-b, …peer-c to learn that it has released its permit$/
+    )
     for (const peer of ['peer-b', 'peer-c']) lone.step({ type: 'disconnected', peer })
-    assert.match(lone.peer.leaving ?? '', / …peer-b, …peer-c .*permit/)
+    assert.match(lone.peer.queries.leaving ?? '', / …peer-b, …peer-c .*permit/)
     for (const peer of ['peer-b', 'peer-c']) lone.step({ type: 'connected', peer })
     reports('peer-b', 2, [])
-    assert.match(lone.peer.leaving ?? '', /^[^…]*…peer-c .*permit/)
+    assert.match(lone.peer.queries.leaving ?? '', /^[^…]*…peer-c .*permit/)
     assert.equal(lone.record?.left, undefined)
     lone.step({ type: 'disconnected', peer: 'peer-c' })
     assert.equal(lone.record?.left, true)
@@ -187,6 +190,6 @@ describe('leaving (SPEC O12)', () => {
     const effects = lone.step({ type: 'inject', request: 7, topic: 'entry', bytes: entry.bytes })
     const answer = effects.find((effect) => effect.type === 'answer')
     assert.deepEqual([answer?.ok, answer?.refusal], [false, 'Unreachable'])
-    assert.equal(lone.peer.log.head.version, 1)
+    assert.equal(lone.peer.queries.log.head.version, 1)
   })
 })

@@ -57,12 +57,12 @@ class Member extends LonePeer {
 
   /** Returns the grant that the other two members give for this peer's current attempt. */
   get granted(): { grants: Grant[] } {
-    const { asking: attempt } = this.peer.permit
+    const { asking: attempt } = this.peer.queries.permit
     return { grants: [{ holder: 'peer-a', attempt, roster: 1, unavailable: 1, own: true }] }
   }
 
   get reason(): string {
-    return this.peer.objects.get(OBJECT)!.reason
+    return this.peer.queries.objects.get(OBJECT)!.reason
   }
 
   /** The member obtains a permit and stops its object, and then its process exits. */
@@ -74,7 +74,7 @@ class Member extends LonePeer {
     this.inject(ROLLING)
     this.answer('copy')
     this.reports('peer-b', this.granted)
-    assert.ok(this.peer.permit.holding)
+    assert.ok(this.peer.queries.permit.holding)
     this.answerAll('warm', 'drain')
     this.restart()
     this.answer('abandon')
@@ -103,7 +103,7 @@ describe('a member that has just started (SPEC P12)', () => {
     member.now += 1_000
     assert.deepEqual(asked(member.step({ type: 'wake' })), ['peer-c'])
     member.reports('peer-c')
-    assert.ok(member.peer.permit.asking > 0, 'it asks as soon as all have reported')
+    assert.ok(member.peer.queries.permit.asking > 0, 'it asks as soon as all have reported')
     member.now += 60_000
     assert.deepEqual(asked(member.step({ type: 'wake' })), [], 'later nothing is asked for')
   })
@@ -112,7 +112,7 @@ describe('a member that has just started (SPEC P12)', () => {
     const member = new Member()
     for (const peer of OTHERS) member.meets(peer)
     const asking = { asking: 5, askedUnder: 1, unavailable: 1, released: 4 }
-    const holders = () => member.peer.permit.grants.map(({ holder, own }) => `${holder} ${own}`)
+    const holders = () => member.peer.queries.permit.grants.map(({ holder, own }) => `${holder} ${own}`)
     member.reports('peer-b', asking)
     member.reports('peer-c', asking)
     assert.deepEqual(holders(), ['peer-b false', 'peer-c false'], 'one of them may have its grant')
@@ -126,7 +126,7 @@ describe('a member that has just started (SPEC P12)', () => {
       member.meets(peer)
       member.reports(peer)
     }
-    const attempts = () => member.peer.permit.grants.map(({ attempt }) => attempt)
+    const attempts = () => member.peer.queries.permit.grants.map(({ attempt }) => attempt)
     member.reports('peer-b', { asking: 5, askedUnder: 1, released: 4 })
     assert.deepEqual(attempts(), [5])
     const moved = (released: number) => {
@@ -160,7 +160,7 @@ describe('a member that has just started (SPEC P12)', () => {
     [
       'its own later record says that it gave it back',
       (member: Member) => {
-        const permit = { ...ACTIVE, released: member.peer.permit.asking }
+        const permit = { ...ACTIVE, released: member.peer.queries.permit.asking }
         member.hear('peer-a', { incarnation: 9_000, group: 'g', permit })
       }
     ],
@@ -174,7 +174,7 @@ describe('a member that has just started (SPEC P12)', () => {
       member.answerAll('abandon', 'start')
       assert.equal(member.record?.objects[OBJECT]?.serving, true)
       assert.equal(member.record?.objects[OBJECT]?.version, 1)
-      assert.ok(!member.peer.permit.holding)
+      assert.ok(!member.peer.queries.permit.holding)
     })
   }
 
@@ -186,9 +186,9 @@ describe('a member that has just started (SPEC P12)', () => {
     }
     member.step({ type: 'annex', fields: { duplicates: ['/ip4/10.0.0.9/tcp/4001'] } })
     member.reports('peer-b', { asking: 5, askedUnder: 1, unavailable: 1, released: 4 })
-    assert.deepEqual(member.peer.permit.grants, [])
+    assert.deepEqual(member.peer.queries.permit.grants, [])
     member.step({ type: 'annex', fields: { duplicates: undefined } })
-    const holders = () => member.peer.permit.grants.map(({ holder, own }) => `${holder} ${own}`)
+    const holders = () => member.peer.queries.permit.grants.map(({ holder, own }) => `${holder} ${own}`)
     assert.deepEqual(holders(), [], 'the other process may have granted something')
     member.now += 1_000
     member.step({ type: 'wake' })
@@ -214,12 +214,12 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
   const asks = (): number => {
     member.inject(ROLLING)
     member.answer('copy')
-    return member.peer.permit.asking
+    return member.peer.queries.permit.asking
   }
   const grantTo = (attempt: number): Grant => ({ holder: 'peer-a', attempt, roster: 1, unavailable: 1, own: true })
 
   it('a peer that needs no permit releases a grant to a forgotten attempt', () => {
-    const forgotten = member.peer.permit.attempt + 5_000
+    const forgotten = member.peer.queries.permit.attempt + 5_000
     member.reports('peer-b', { grants: [grantTo(forgotten)] })
     assert.equal(member.record!.permit!.released, forgotten)
   })
@@ -227,30 +227,30 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
   it('a peer asks again with a higher number if a member has granted a later attempt', () => {
     const forgotten = asks() + 5_000
     member.reports('peer-b', { grants: [grantTo(forgotten)] })
-    assert.equal(member.peer.permit.asking, forgotten + 1)
+    assert.equal(member.peer.queries.permit.asking, forgotten + 1)
   })
 
   for (const later of [0, 5_000])
     it(`a peer asks again with a higher number if a member has seen the release of ${later === 0 ? 'the same' : 'a later'} attempt`, () => {
       const released = asks() + later
       member.publishes('peer-b', { releasedAttempts: { 'peer-a': released } })
-      assert.equal(member.peer.permit.asking, released + 1)
+      assert.equal(member.peer.queries.permit.asking, released + 1)
       member.reports('peer-b', member.granted)
-      assert.ok(member.peer.permit.holding)
+      assert.ok(member.peer.queries.permit.holding)
     })
 
   it('a member sends a forgotten release at once, and withdraws it when the holder has caught up', () => {
     const request = { askedUnder: 1, unavailable: 1 }
     member.reports('peer-b', { ...request, asking: 500, released: 499 })
     member.reports('peer-b', { released: 500 })
-    assert.equal(member.peer.annexOf('peer-a').releasedAttempts, undefined)
+    assert.equal(member.peer.queries.annexOf('peer-a').releasedAttempts, undefined)
     const effects = member.reports('peer-b', { ...request, asking: 8, released: 7 })
-    assert.equal(member.peer.permit.grants.length, 0)
-    assert.deepEqual(member.peer.annexOf('peer-a').releasedAttempts, { 'peer-b': 500 })
+    assert.equal(member.peer.queries.permit.grants.length, 0)
+    assert.deepEqual(member.peer.queries.annexOf('peer-a').releasedAttempts, { 'peer-b': 500 })
     assert.ok(effects.some((one) => one.type === 'send' && one.to === 'peer-b' && 'annexes' in one.message))
     member.reports('peer-b', { ...request, asking: 501, released: 500 })
-    assert.equal(member.peer.annexOf('peer-a').releasedAttempts, undefined)
-    assert.equal(member.peer.permit.grants[0]?.attempt, 501)
+    assert.equal(member.peer.queries.annexOf('peer-a').releasedAttempts, undefined)
+    assert.equal(member.peer.queries.permit.grants[0]?.attempt, 501)
   })
 
   it('a report from another member does not end a permit that is in use', () => {
@@ -258,7 +258,7 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
     member.reports('peer-b', member.granted)
     member.answerAll('warm', 'drain')
     member.publishes('peer-c', { releasedAttempts: { 'peer-a': attempt + 5_000 } })
-    assert.deepEqual([member.peer.permit.asking, member.peer.permit.holding], [attempt, true])
+    assert.deepEqual([member.peer.queries.permit.asking, member.peer.queries.permit.holding], [attempt, true])
   })
 
   it('an excluded member cannot cancel a request', () => {
@@ -266,12 +266,12 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
     const attempt = asks()
     assert.notEqual(attempt, 0)
     member.publishes('peer-c', { releasedAttempts: { 'peer-a': attempt + 5_000 } })
-    assert.equal(member.peer.permit.asking, attempt)
+    assert.equal(member.peer.queries.permit.asking, attempt)
   })
 
   it('a number near the limit of the safe integers is ignored', () => {
     const attempt = asks()
     member.publishes('peer-b', { releasedAttempts: { 'peer-a': Number.MAX_SAFE_INTEGER } })
-    assert.equal(member.peer.permit.asking, attempt)
+    assert.equal(member.peer.queries.permit.asking, attempt)
   })
 })

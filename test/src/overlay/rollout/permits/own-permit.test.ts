@@ -26,7 +26,7 @@ describe('a member that joins after others have gone (SPEC P6)', () => {
     assert.equal(former.record?.left, true)
     network.remove('peer-a')
     staying.state({ what: 'revoke', peer: 'peer-a', upTo: 1 })
-    assert.equal(staying.peer.view.get('peer-a'), undefined)
+    assert.equal(staying.peer.queries.view.get('peer-a'), undefined)
 
     const joining = add('peer-c')
     network.join('peer-c', 'peer-b')
@@ -35,7 +35,7 @@ describe('a member that joins after others have gone (SPEC P6)', () => {
     const { active } = permitOf(joining)
     staying.state({ what: 'leave', peer: 'peer-c' })
     signRoster(4, 'peer-b')
-    assert.equal(joining.record?.left, true, joining.peer.leaving ?? '')
+    assert.equal(joining.record?.left, true, joining.peer.queries.leaving ?? '')
     assert.deepEqual([active, permitOf(staying).active], [3, 4])
   })
 
@@ -64,7 +64,7 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
     it(`P10: its next maintenance needs a new permit, if it learns of the new roster ${isListedFirst ? 'first' : 'last'}`, () => {
       const member = new ClusterMember()
       request(member)
-      const old = member.peer.permit.asking
+      const old = member.peer.queries.permit.asking
       request(member, null)
       // A server that does not stay ready lets the next work take over the outage.
       member.probe(false)
@@ -78,7 +78,7 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
       member.others({})
       member.exchange()
       assert.deepEqual([stageOf(member), member.holdsPermit], ['working', true])
-      assert.ok(member.peer.permit.asking > old)
+      assert.ok(member.peer.queries.permit.asking > old)
     })
 
   it('P10: it counts as down while its command still runs, so that the others wait once it is readmitted', () => {
@@ -96,11 +96,14 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
     member.changeRoster()
     member.reboot()
     request(member)
-    assert.deepEqual([member.peer.turn?.held?.id, member.peer.turn?.hasLostPermit], ['first', undefined])
+    assert.deepEqual(
+      [member.peer.queries.turn?.held?.id, member.peer.queries.turn?.hasLostPermit],
+      ['first', undefined]
+    )
     exclude(member)
-    assert.equal(member.peer.turn?.hasLostPermit, true)
+    assert.equal(member.peer.queries.turn?.hasLostPermit, true)
     request(member, null)
-    assert.equal(member.peer.turn?.hasLostPermit, true)
+    assert.equal(member.peer.queries.turn?.hasLostPermit, true)
   })
 
   it('P10: it does not stop a server whose hand-over had begun', () => {

@@ -246,7 +246,7 @@ describe('permits (SPEC P)', () => {
 
   it('P4: if the clock was behind at startup, the peer continues from the last of its own records that it receives', () => {
     const lone = new LonePeer({ group: 'g' })
-    const started = lone.peer.permit.attempt
+    const started = lone.peer.queries.permit.attempt
     assert.equal(started, lone.now, 'attempts go on by the clock')
     for (const ahead of [3, 7])
       lone.hear('peer-a', {
@@ -255,8 +255,8 @@ describe('permits (SPEC P)', () => {
         group: 'g',
         permit: { ...permitRecord(noPermits, 'g'), released: started + ahead }
       })
-    assert.equal(lone.peer.permit.attempt, started + 7)
-    assert.deepEqual(lone.durable.get('permit'), lone.peer.permit)
+    assert.equal(lone.peer.queries.permit.attempt, started + 7)
+    assert.deepEqual(lone.durable.get('permit'), lone.peer.queries.permit)
   })
 
   it('P8: a member that may not begin releases its request or permit, but a member that has begun keeps it', () => {

@@ -38,7 +38,7 @@ function upgrading(request: Partial<EntryRequest> = {}, fails?: string, classes:
   work(peer, fails)
   return { peer, entry, versions: () => [A, B].map((name) => peer.record?.objects[name]?.version) }
 }
-const reasonOf = ({ peer }: { peer: LonePeer }, object = B) => peer.peer.objects.get(object)!.reason
+const reasonOf = ({ peer }: { peer: LonePeer }, object = B) => peer.peer.queries.objects.get(object)!.reason
 
 describe('callees upgrade first (SPEC S49)', () => {
   it('a class upgrades after the classes that its new code calls', () => {
@@ -102,7 +102,7 @@ describe('callees upgrade first (SPEC S49)', () => {
     hears(1, { failed: [{ version: 2, reason: 'no shelves' }] })
     peer.state({ what: 'approve', target: entry.hash })
     assert.match(reasonOf(fleet), /Av2 2\b/)
-    assert.equal(peer.peer.objects.get(B)!.record().why?.peers.length, 1, 'the peer that rolled back is named')
+    assert.equal(peer.peer.queries.objects.get(B)!.record().why?.peers.length, 1, 'the peer that rolled back is named')
     // Operators are not told to skip a condition of the schedule, which would change nothing.
     assert.equal(peer.record?.objects[B]?.why?.kind, 'turn')
     hears(2, { version: 2, entry: entry.hash.slice(0, 16), highest: 2 })

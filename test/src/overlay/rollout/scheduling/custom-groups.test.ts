@@ -57,7 +57,7 @@ class Group {
     return this.network.driver('a')
   }
   get versions() {
-    return this.network.peers.map((peer) => peer.objects.get(OBJECT)!.state.current?.version)
+    return this.network.peers.map((peer) => peer.queries.objects.get(OBJECT)!.state.current?.version)
   }
   count(command: string): number {
     return this.commands.filter((one) => one === command).length
@@ -81,7 +81,7 @@ class Group {
       const due = this.#due.filter(({ at }) => at <= this.network.now)
       this.#due = this.#due.filter((one) => !due.includes(one))
       for (const { act } of due) act()
-      const down = this.network.peers.filter((peer) => peer.objects.get(OBJECT)?.record().serving !== true)
+      const down = this.network.peers.filter((peer) => peer.queries.objects.get(OBJECT)?.record().serving !== true)
       this.mostDown = Math.max(this.mostDown, down.length)
     }
   }

@@ -30,7 +30,7 @@ class Asking {
     return this.asked.at(-1)!.facts
   }
   get reason(): string {
-    return this.peer.peer.objects.get(OBJECT)!.reason
+    return this.peer.peer.queries.objects.get(OBJECT)!.reason
   }
   get begins(): boolean {
     return this.peer.commands.some(({ command }) => command === 'warm')

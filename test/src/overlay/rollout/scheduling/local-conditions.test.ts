@@ -10,8 +10,8 @@ const MINUTE = 60_000
 const HOUR_MS = 60 * MINUTE
 /** The time for which the statements of a lone peer are valid. */
 const PAUSE_MS = 1e9
-const waitKind = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.record().why?.kind
-const reason = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.reason
+const waitKind = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)!.record().why?.kind
+const reason = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)!.reason
 const names = (peer: LonePeer) => peer.commands.map(({ command }) => command)
 const answers = (effects: Effect[]) => effects.flatMap((one) => (one.type === 'answer' ? [one] : []))
 const hold = (peer: LonePeer, name: string, forMs: number) =>
@@ -168,19 +168,19 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     lone.inject({ when: all(after({ delay: '20m' }), lock({ timeout: '2h' })), constraints: [] })
     lone.passes(10 * MINUTE)
     lone.step({ type: 'clock', aheadMs: RIGHT })
-    assert.equal(lone.peer.timeAt(lone.now), lone.now + RIGHT)
+    assert.equal(lone.peer.queries.timeAt(lone.now), lone.now + RIGHT)
     assert.match(reason(lone), /^waits until 2027-06-01T00:20:00Z, 20m in all/)
     lone.passes(10 * MINUTE)
     assert.match(reason(lone), /"backup"/)
     assert.deepEqual(
-      lone.peer.locks.map(({ until }) => until),
+      lone.peer.queries.locks.map(({ until }) => until),
       [5 * MINUTE + 3_600_000 + RIGHT]
     )
     // The stored expiry uses the corrected time too.
     lone.now += RIGHT
     lone.restart()
     lone.answerAll('clean', 'start')
-    assert.equal(lone.peer.locks.length, 1)
+    assert.equal(lone.peer.queries.locks.length, 1)
     lone.passes(40 * MINUTE)
     assert.deepEqual(names(lone), ['warm'])
   })
@@ -198,7 +198,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
   it('D21: the time since which an object has been in its phase is adjusted', () => {
     const lone = early()
     lone.step({ type: 'clock', aheadMs: RIGHT })
-    assert.equal(lone.peer.versionVector[OBJECT]!.since, Math.floor(NOW / 1000))
+    assert.equal(lone.peer.queries.versionVector[OBJECT]!.since, Math.floor(NOW / 1000))
   })
 
   /** Creates a serving peer whose neighbours' clocks are ahead by the given offsets. */
@@ -305,7 +305,7 @@ describe('locks of local programs', () => {
     assert.deepEqual(names(peer), [])
     peer.passes(1_001)
     assert.deepEqual(names(peer), ['warm'])
-    assert.deepEqual(peer.peer.locks, [])
+    assert.deepEqual(peer.peer.queries.locks, [])
   })
 
   it('the number of locks is limited, and acquiring a lock again renews it', () => {
@@ -316,7 +316,7 @@ describe('locks of local programs', () => {
     assert.equal(hold(peer, 'lock-3', 5000).ok, true)
     peer.passes(1001)
     assert.deepEqual(
-      peer.peer.locks.map(({ name }) => name),
+      peer.peer.queries.locks.map(({ name }) => name),
       ['lock-3']
     )
   })
@@ -330,7 +330,7 @@ describe('the load of a node', () => {
     assert.deepEqual(peer.watched, [5])
     assert.equal(reason(peer), 'waits for the first measurement of its load')
     peer.step({ type: 'load', below: 5, quiet: false })
-    assert.equal(peer.peer.objects.get(OBJECT)!.record().why?.kind, 'quiet')
+    assert.equal(peer.peer.queries.objects.get(OBJECT)!.record().why?.kind, 'quiet')
     assert.match(reason(peer), / 5 calls/)
     peer.step({ type: 'load', below: 5, quiet: true })
     peer.passes(30_000)

@@ -207,7 +207,7 @@ describe('a service that only some hosts run (SPEC P8)', () => {
     const hosts = new ServiceHosts()
     hosts.ship('Shelf', { when: ON_A })
     hosts.ship('Shelf', { when: all(ON_A, manual()) })
-    assert.equal(unreadiness({ core: hosts.network.peer('peer-b'), outside: () => undefined }), undefined)
+    assert.equal(unreadiness({ core: hosts.network.peer('peer-b').queries, outside: () => undefined }), undefined)
     const serving = FIGURES.find(({ name }) => name === 'upstart_object_serving')!
     assert.deepEqual(
       HOSTS.map((host) => [serving.read(hosts.status(host)).length, findServiceObstacle(hosts.status(host))]),
@@ -352,7 +352,7 @@ describe('a first installation that a restart interrupts (SPEC S66)', () => {
     lone.answerAll(...steps)
     lone.restart({ labels: { role } })
     for (let answered = 0; answered < 20; answered++) lone.answerNext()
-    return Object.values(lone.peer.versionVector)[0]!.version
+    return Object.values(lone.peer.queries.versionVector)[0]!.version
   }
 
   for (const steps of [[], ['warm'], ['warm', 'transform']] as const)

@@ -43,7 +43,7 @@ class RehearsingPeer extends LonePeer {
   }
 
   get shown(): ObjectRecord {
-    return this.peer.versionVector[OBJECT]!
+    return this.peer.queries.versionVector[OBJECT]!
   }
   get pending(): string[] {
     const requests = this.asked.map(({ request }) => (request.step === 'run' ? request.scope : request.step))
@@ -140,8 +140,8 @@ describe('a peer that rehearses before it upgrades', () => {
       peer.step({ type: 'rehearsal', object: OBJECT, number: peer.asked.shift()!.number, needsRollback: true })
       assert.deepEqual([peer.pending, peer.shown.serving], [[], true])
       assert.match(peer.shown.reason, /^fetches the bundle of version 2 to rehearse the rollback/)
-      const { host } = peer.peer.objects.get(OBJECT)!
-      assert.equal(host.rehearsals!.findAwaitedCode(OBJECT, peer.peer.log.schema.at(OBJECT, 3)!)?.version, 2)
+      const { host } = peer.peer.queries.objects.get(OBJECT)!
+      assert.equal(host.rehearsals!.findAwaitedCode(OBJECT, peer.peer.queries.log.schema.at(OBJECT, 3)!)?.version, 2)
       peer.step({ type: 'piece-stored', bundle: sha256, index: 0, from: 'peer-b', outcome: 'stored' })
       assert.deepEqual(peer.asked[0]!.request, { step: 'run', scope: 'all' })
     }
@@ -162,11 +162,11 @@ describe('a peer that rehearses before it upgrades', () => {
     peer.finish('responses')
     peer.restart()
     peer.answerAll('clean', 'start')
-    const record = { head: peer.peer.log.head, objects: { [OBJECT]: peer.shown } }
+    const record = { head: peer.peer.queries.log.head, objects: { [OBJECT]: peer.shown } }
     assert.equal(statusIn(record, OBJECT, entry).state, 'failed')
     recordSchema.shape.objects.parse(record.objects)
     assert.deepEqual([peer.pending, peer.shown.version], [[], 1])
-    assert.equal(peer.peer.annexOf('peer-a').rehearsals?.[OBJECT]?.level, 'responses')
+    assert.equal(peer.peer.queries.annexOf('peer-a').rehearsals?.[OBJECT]?.level, 'responses')
   })
 
   it('upgrades without another rehearsal once the finding is accepted', () => {
@@ -176,7 +176,7 @@ describe('a peer that rehearses before it upgrades', () => {
     peer.accept(entry, 'responses')
     peer.read()
     assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
-    assert.equal(peer.peer.annexOf('peer-a').rehearsals?.[OBJECT]?.level, undefined)
+    assert.equal(peer.peer.queries.annexOf('peer-a').rehearsals?.[OBJECT]?.level, undefined)
   })
 
   it('is not released from lost data by the acceptance of changed responses', () => {
@@ -347,7 +347,7 @@ describe('L24: the acceptance of single findings', () => {
     const { hash } = peer.release()
     peer.find(LOST, FOOTER)
     peer.acceptOnly(hash, LOST.id)
-    const { level, findings, counts } = peer.peer.annexOf('peer-a').rehearsals![OBJECT]!
+    const { level, findings, counts } = peer.peer.queries.annexOf('peer-a').rehearsals![OBJECT]!
     assert.deepEqual([level, findings, counts!.data, counts!.values], ['responses', [FOOTER.text], 0, 1])
     peer.restart()
     peer.answerAll('clean', 'start')
@@ -398,10 +398,15 @@ describe('L24: the acceptance of single findings', () => {
     const { hash } = peer.release()
     peer.find(LOST, ...Array.from({ length: 99 }, (_, at) => ({ ...FOOTER, id: `${FOOTER.id}page${at}` })))
     const listOpen = () =>
-      annexSchema.shape.findings.parse(peer.peer.annexOf('peer-a').findings)!.filter(({ accepted }) => !accepted)
+      annexSchema.shape.findings
+        .parse(peer.peer.queries.annexOf('peer-a').findings)!
+        .filter(({ accepted }) => !accepted)
     assert.deepEqual([listOpen()[0]!.text, listOpen().length < 100], [LOST.text, true])
     for (let left = 100; left > 0; left -= 2) {
-      assert.deepEqual([peer.pending, peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.totals!.open], [[], left])
+      assert.deepEqual(
+        [peer.pending, peer.peer.queries.annexOf('peer-a').rehearsals![OBJECT]!.totals!.open],
+        [[], left]
+      )
       peer.acceptOnly(hash, listOpen()[0]!.id, listOpen()[1]!.id)
     }
     assert.deepEqual(peer.pending, ['read'])
@@ -457,7 +462,7 @@ describe('L55: a peer that could not rehearse a release', () => {
       peer.restart()
       peer.answerAll('clean', 'start', 'clean')
       assert.deepEqual([peer.pending, peer.shown.version, peer.shown.serving], [[], 1, true])
-      assert.equal(peer.peer.annexOf('peer-a').findings?.[0]?.id, finding.id)
+      assert.equal(peer.peer.queries.annexOf('peer-a').findings?.[0]?.id, finding.id)
       peer.acceptOnly(entry.hash, finding.id)
       peer.read()
       migrate(peer)
@@ -470,7 +475,7 @@ describe('L55: a peer that could not rehearse a release', () => {
     peer.report([], { comparison: 'due', hasDatabase: true, skipped: ['the database'] })
     migrate(peer)
     peer.report([], { skipped: ['responses'] })
-    assert.deepEqual(peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.skipped, ['the database', 'responses'])
+    assert.deepEqual(peer.peer.queries.annexOf('peer-a').rehearsals![OBJECT]!.skipped, ['the database', 'responses'])
   })
 
   it('compares again after a retry', () => {

@@ -59,7 +59,7 @@ describe('the time that a condition counts (SPEC S3)', () => {
     const load = (quiet: boolean) => peer.step({ type: 'load', below: 5, quiet })
     const reasons = () => {
       passesBy(peer, 20 * 60_000)
-      return [peer.peer.objects.get(OBJECT)!.reason, peer.record!.objects[OBJECT]!.reason]
+      return [peer.peer.queries.objects.get(OBJECT)!.reason, peer.record!.objects[OBJECT]!.reason]
     }
     load(true)
     const first = 'waits until 2027-01-01T01:00:00Z, 60m in all with fewer than 5 calls per second'
@@ -90,6 +90,6 @@ describe('the time that a condition counts (SPEC S3)', () => {
     peer.answer('transform', { ok: false, reason: 'it throws' })
     peer.answerAll('abandon', 'start')
     peer.state({ what: 'retry', target: hash, peer: null })
-    assert.match(peer.peer.objects.get(OBJECT)!.reason, /^waits until 2027-01-01T02:00:00Z, 60m in all/)
+    assert.match(peer.peer.queries.objects.get(OBJECT)!.reason, /^waits until 2027-01-01T02:00:00Z, 60m in all/)
   })
 })

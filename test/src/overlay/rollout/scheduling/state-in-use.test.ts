@@ -11,7 +11,7 @@ const rolling: Schedule = {
 const report = (member: LonePeer, kind?: 'task' | 'database') =>
   member.step({ type: 'data-use', object: OBJECT, reason: kind && { kind, sentence: 'it is in use' } })
 const names = ({ commands }: LonePeer): string[] => commands.map(({ command }) => command)
-const object = (member: LonePeer) => member.peer.objects.get(OBJECT)!
+const object = (member: LonePeer) => member.peer.queries.objects.get(OBJECT)!
 
 describe('an upgrade whose data is in use', () => {
   it('Y40: it waits without asking for the permit', () => {

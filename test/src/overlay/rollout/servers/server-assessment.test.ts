@@ -27,7 +27,7 @@ describe('the assessment of a version of a server', () => {
   it('X26: a kept process needs no permit and no hand-over, and never counts as down', () => {
     member.others({ serving: false, denies: true })
     commit()
-    assert.deepEqual([member.shown.serving, member.peer.permit.asking], [true, 0])
+    assert.deepEqual([member.shown.serving, member.peer.queries.permit.asking], [true, 0])
     member.answerAll('serve', 'clean')
     assert.deepEqual([member.shown.phase, member.shown.serving], ['idle', true])
   })

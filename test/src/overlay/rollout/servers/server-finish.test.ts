@@ -38,7 +38,7 @@ describe('overlay/rollout: the downgrade of a server', () => {
     member.restart()
     member.answerAll('abandon', 'transform', 'prove', 'serve', 'clean')
     member.inject({ when, constraints: [{ kind: 'server' }, { kind: 'downgrade', to: 1 }] }, [undone])
-    assert.deepEqual([member.commands, member.peer.versionVector[OBJECT]!.why?.kind], [[], 'downgrade'])
+    assert.deepEqual([member.commands, member.peer.queries.versionVector[OBJECT]!.why?.kind], [[], 'downgrade'])
   })
 
   it('X8: "while-mixed" needs a member that knows the rollback and has not run the version', () => {
@@ -85,9 +85,9 @@ describe('overlay/rollout: the downgrade of a server', () => {
         const missed = release([{ kind: 'server', ...rule }])
         const first = release([{ kind: 'server' }], isRepair ? [missed] : undefined)
         release([{ kind: 'server' }, { kind: 'downgrade', to: 1 }], [first])
-        assert.equal(member.peer.versionVector[OBJECT]!.version, 4)
+        assert.equal(member.peer.queries.versionVector[OBJECT]!.version, 4)
         member.restart()
-        const { rolledBack, joinedAfter } = member.peer.annexOf(member.peer.id)
+        const { rolledBack, joinedAfter } = member.peer.queries.annexOf(member.peer.queries.id)
         assert.deepEqual([rolledBack?.[OBJECT], joinedAfter?.[OBJECT]], isWitness ? [4, undefined] : [undefined, 2])
       })
 
@@ -161,7 +161,7 @@ describe('overlay/rollout: finish', () => {
     member.reboot()
     member.probe(true)
     assert.deepEqual(
-      [member.pending, member.peer.annexOf('peer-a').finish],
+      [member.pending, member.peer.queries.annexOf('peer-a').finish],
       [[], { [OBJECT]: { version: 2, step: 'done' } }]
     )
   })

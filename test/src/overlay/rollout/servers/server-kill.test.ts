@@ -50,7 +50,7 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     member.answer('warm')
     member.answer('drain', KILLED)
     member.restart()
-    assert.equal(member.peer.objects.get(OBJECT)!.state.failures[0]?.reason, KILLED.killed)
+    assert.equal(member.peer.queries.objects.get(OBJECT)!.state.failures[0]?.reason, KILLED.killed)
   })
 
   it('X4: a later failure of the upgrade does not hide the kill', () => {
@@ -88,7 +88,9 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     member.reboot()
     member.probe(true)
     member.assertWaits('guard')
-    assert.deepEqual(member.peer.haltOf(member.peer.log.schema.at(OBJECT, 2)!, OBJECT)?.unconfirmed, [B])
+    assert.deepEqual(member.peer.queries.haltOf(member.peer.queries.log.schema.at(OBJECT, 2)!, OBJECT)?.unconfirmed, [
+      B
+    ])
     member.now += 1000
     member.state({ what: 'retry', target: entry.hash, peer: null })
     assert.notEqual(member.shown.why?.kind, 'guard')

@@ -75,7 +75,10 @@ describe('overlay/rollout: a server is down until it is ready', () => {
       member.step({ type: 'turn', request })
       member.step({ type: 'turn', request: null })
       member.passes(11_000)
-      assert.deepEqual([isFaulty(member), member.peer.annexOf('peer-a').conditions], [true, { [OBJECT]: 'stalled' }])
+      assert.deepEqual(
+        [isFaulty(member), member.peer.queries.annexOf('peer-a').conditions],
+        [true, { [OBJECT]: 'stalled' }]
+      )
     })
 
     it('is a fault at once if the server has no process', () => {
@@ -99,7 +102,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
 
   it('connections that fail before the new version is ready do not count against it', () => {
     const member = new ClusterMember()
-    const object = member.peer.objects.get(OBJECT)!
+    const object = member.peer.queries.objects.get(OBJECT)!
     const fail = () =>
       member.step({ type: 'measured', object: OBJECT, attempt: object.state.current!.attempt, calls: 50, failed: 50 })
     member.release()
@@ -189,7 +192,7 @@ describe('overlay/rollout: the repair of a server', () => {
     const bad = member.release()
     member.install()
     member.release({}, [bad])
-    const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+    const { attempt } = member.peer.queries.objects.get(OBJECT)!.state.current!
     member.step({ type: 'died', object: OBJECT, attempt, reason: 'it exited' })
     member.passes(60_000)
     assert.deepEqual(member.pending, ['warm'])
@@ -240,7 +243,7 @@ describe('overlay/rollout: the leader goes last', () => {
   it('X6: the leader waits for the others without a permit', () => {
     const member = leading()
     member.assertWaits('leader', [B, C])
-    assert.equal(member.peer.permit.asking, 0)
+    assert.equal(member.peer.queries.permit.asking, 0)
     member.others({ version: 2 })
     member.exchange()
     member.answerAll('warm', 'drain')

@@ -20,12 +20,12 @@ function upgraded(prepare: (member: ClusterMember) => void = () => undefined) {
 }
 
 function crash(member: ClusterMember): void {
-  const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+  const { attempt } = member.peer.queries.objects.get(OBJECT)!.state.current!
   member.step({ type: 'died', object: OBJECT, attempt, reason: 'it exited' })
   member.answer('start')
 }
 
-const proofOf = ({ peer }: ClusterMember) => peer.annexOf(peer.id).stayedReady?.[OBJECT]
+const proofOf = ({ peer }: ClusterMember) => peer.queries.annexOf(peer.queries.id).stayedReady?.[OBJECT]
 
 describe('overlay/rollout: the minimum ready time of a server', () => {
   it('X4: the first member serves at once, but keeps its permit until a probe succeeds after the longer time', () => {
@@ -109,12 +109,12 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
 
   it('X4, X6: a leader takes a rollback first, under the permit that it holds, and then needs the shorter time', () => {
     const { member, entry } = upgraded()
-    const { asking } = member.peer.permit
+    const { asking } = member.peer.queries.permit
     member.release({ leader: true, beforeStop: true }, [entry], 1)
     member.prepare()
     member.answerAll('warm', 'hand-over', 'drain', 'transform', 'prove', 'serve', 'clean')
     member.probe(true)
-    assert.deepEqual([member.shown.version, member.peer.permit.asking, member.holdsPermit], [3, asking, true])
+    assert.deepEqual([member.shown.version, member.peer.queries.permit.asking, member.holdsPermit], [3, asking, true])
     member.probe(true, OTHERS_MS)
     assert.equal(member.holdsPermit, false)
   })

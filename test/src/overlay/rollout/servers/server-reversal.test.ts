@@ -18,7 +18,7 @@ function endAttempt(member: ClusterMember): void {
   member.answer('abandon')
 }
 
-const problemsOf = ({ peer }: ClusterMember): string[] => [...findUnreversed(peer)].map(({ cause }) => cause)
+const problemsOf = ({ peer }: ClusterMember): string[] => [...findUnreversed(peer.queries)].map(({ cause }) => cause)
 
 describe('overlay/rollout: reversing the beforeStop hook', () => {
   it('X7: afterAbort runs once the aborted attempt is over, and is retried until it succeeds', () => {
@@ -64,7 +64,7 @@ describe('overlay/rollout: reversing the beforeStop hook', () => {
     member.answer('hand-over', { ok: false, reason: 'it timed out' })
     assert.equal(member.holdsPermit, true)
     member.answerAll('after-abort', 'copy')
-    assert.equal(member.peer.permit.asking, 0)
+    assert.equal(member.peer.queries.permit.asking, 0)
   })
 
   it('X7: it runs when the old version starts again after a failed upgrade', () => {

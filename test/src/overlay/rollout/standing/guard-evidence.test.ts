@@ -8,7 +8,7 @@ import type { Condition, Constraint } from '../../../../../src/schedule/schedule
 import { gossipOf } from '../../context.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
 
-const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!
+const object = (peer: LonePeer) => peer.peer.queries.objects.get(OBJECT)!
 const IMMEDIATELY: Condition = { kind: 'immediately' }
 const names = (peer: LonePeer) => peer.commands.map(({ command }) => command)
 

@@ -41,7 +41,8 @@ function release(init: Partial<PeerInit> = {}) {
     return { kind: 'halt', record, annex: authority.sealAnnex({ ...stamp, name: 'till', ...fields }), ageMs: 0 }
   }
   const offer = (message: MessageOf<'halt'>) => lone.step({ type: 'message', from: 'peer-b', message })
-  const isHalted = (): boolean => lone.peer.haltOf(lone.peer.log.schema.at('Shop', 2)!, 'Shop') !== undefined
+  const isHalted = (): boolean =>
+    lone.peer.queries.haltOf(lone.peer.queries.log.schema.at('Shop', 2)!, 'Shop') !== undefined
   return { hosts, lone, entry, sign, offer, isHalted }
 }
 
@@ -52,7 +53,7 @@ describe('reports of a halt', () => {
     offer(crashing)
     lone.restart()
     offer(sign({ serving: false }))
-    assert.deepEqual([isHalted(), lone.peer.view.get('canary')], [true, undefined])
+    assert.deepEqual([isHalted(), lone.peer.queries.view.get('canary')], [true, undefined])
     offer(sign({}))
     lone.restart()
     offer(crashing)
@@ -87,7 +88,7 @@ describe('reports of a halt', () => {
       from: 'peer-b',
       message: { kind: 'delta', entries: [], statements: [], records: [restored.record], more: false }
     })
-    assert.deepEqual([isHalted(), lone.peer.view.get('canary')!.objects['Shop']!.failed], [true, []])
+    assert.deepEqual([isHalted(), lone.peer.queries.view.get('canary')!.objects['Shop']!.failed], [true, []])
     assert.match(
       hosts
         .status()
@@ -128,7 +129,7 @@ describe('reports of a halt', () => {
   it('S58: a release is never sent without its halt', () => {
     const { lone, sign, offer } = release()
     offer(sign({ crashes: 3 }))
-    const { version, hash } = lone.peer.log.at(1)!
+    const { version, hash } = lone.peer.queries.log.at(1)!
     const digest = { tips: [{ version, hash }], statements: [], records: [], room: 0, answer: false }
     const effects = lone.step({ type: 'message', from: 'peer-b', message: { kind: 'digest', ...digest } })
     const sent = effects.flatMap((one) => (one.type === 'send' ? one.message.kind : []))
@@ -144,7 +145,7 @@ describe('reports of a halt', () => {
     assert.ok(isHalted())
     lone.state({ what: 'retry', target: entry.hash, peer: null })
     assert.ok(!isHalted())
-    assert.deepEqual(lone.peer.annexOf('peer-a').retries, [{ version: 2, count: 2 }])
+    assert.deepEqual(lone.peer.queries.annexOf('peer-a').retries, [{ version: 2, count: 2 }])
   })
 
   it('S58: only a retry that is signed and received later ends the report of an earlier release', () => {
@@ -215,15 +216,16 @@ function upgradeClass(lone: LonePeer, unhealthyAbove = 0) {
   const show = (said: Partial<ObjectRecord> = {}) => {
     const running = { version: 2, entry: entry.hash.slice(0, 16), lowest: 1, highest: 2, serving: true }
     const own = { ...running, phase: 'idle' as const, target: 0, reason: '', failed: [], ...said }
-    return { head: lone.peer.log.head, objects: { [OBJECT]: own } }
+    return { head: lone.peer.queries.log.head, objects: { [OBJECT]: own } }
   }
   const offer = (peer: string, ticket?: string): void => {
     const content = { ...lone.record!, peer, ticket, ...show({ crashes: 3 }) }
     const record = lone.world.authorityOf().sealRecord(content)
     lone.step({ type: 'message', from: 'peer-n', message: { kind: 'halt', record, ageMs: 0 } })
   }
-  const isHalted = (): boolean => lone.peer.haltOf(lone.peer.log.schema.at(OBJECT, 2)!, OBJECT) !== undefined
-  const isCleared = (): boolean => lone.peer.standings.at(OBJECT, entry).isCleared
+  const isHalted = (): boolean =>
+    lone.peer.queries.haltOf(lone.peer.queries.log.schema.at(OBJECT, 2)!, OBJECT) !== undefined
+  const isCleared = (): boolean => lone.peer.queries.standings.at(OBJECT, entry).isCleared
   return { entry, show, offer, isHalted, isCleared }
 }
 
@@ -248,9 +250,9 @@ describe('reports against the version of a class', () => {
       lone.restart()
       while (lone.commands.length > 0) lone.answerNext()
       lone.state({ what: 'approve', target: entry.hash })
-      const phase = (): string => lone.peer.objects.get(OBJECT)!.state.phase.name
+      const phase = (): string => lone.peer.queries.objects.get(OBJECT)!.state.phase.name
       assert.equal(phase(), 'waiting')
-      const digest = { tips: [lone.peer.log.head], statements: [], records: [], room: 0, answer: false }
+      const digest = { tips: [lone.peer.queries.log.head], statements: [], records: [], room: 0, answer: false }
       if (end === 'an exchange') lone.step({ type: 'message', from: 'peer-n', message: { kind: 'digest', ...digest } })
       else lone.passes(15_000)
       assert.equal(phase(), 'warming')
@@ -273,7 +275,7 @@ describe('reports against the version of a class', () => {
     const { show, isCleared } = upgradeClass(lone)
     lone.hear('behind', show({ version: 1 }))
     lone.hear('canary', show())
-    lone.peer.view.drop('behind')
+    lone.peer.queries.view.drop('behind')
     assert.ok(!isCleared())
   })
 

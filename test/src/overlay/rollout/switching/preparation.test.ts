@@ -20,7 +20,7 @@ function waitingMember(): LonePeer {
 const names = ({ commands }: LonePeer): string[] => commands.map(({ command }) => command)
 const attempts = ({ commands }: LonePeer): number[] =>
   commands.map((command: HostCommand) => ('attempt' in command ? command.attempt : 0))
-const object = (member: LonePeer) => member.peer.objects.get(OBJECT)!
+const object = (member: LonePeer) => member.peer.queries.objects.get(OBJECT)!
 
 describe('copying the state before requesting a permit', () => {
   it('the permit is requested only after the state has been copied', () => {

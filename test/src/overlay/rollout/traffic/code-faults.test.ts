@@ -164,7 +164,7 @@ describe('S68: failures count against the version that has shipped the code', ()
 
   it('an adapter is not blamed while the running version fails as often', () => {
     const zones = new Zones().serve(200, 0).ship()
-    const { attempt } = zones.hosts.network.peer(OLD).objects.get('Zone')!.state.current!
+    const { attempt } = zones.hosts.network.peer(OLD).queries.objects.get('Zone')!.state.current!
     zones.hosts.network.step(OLD, { type: 'measured', object: 'Zone', attempt, calls: 200, failed: 200 })
     assert.deepEqual(zones.adapt(50, 50).halted, [[], []])
   })
@@ -199,7 +199,7 @@ describe('S68: failures count against the version that has shipped the code', ()
     zones.hosts.network.remove(CANARY)
     zones.hosts.network.restart(OLD)
     const { peer } = zones.hosts.network.driver(OLD)
-    assert.equal(peer.haltOf(peer.log.schema.at('Zone', 2)!, 'Zone')?.cause, 'code')
+    assert.equal(peer.queries.haltOf(peer.queries.log.schema.at('Zone', 2)!, 'Zone')?.cause, 'code')
   })
 
   it('the halt of an adapter ends after a long run of successes, which a failure interrupts', () => {

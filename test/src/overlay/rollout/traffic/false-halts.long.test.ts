@@ -88,7 +88,7 @@ function soak(seed: number, broken?: string): Soaked {
       const usual = random.chance(expired) ? 401 : respond(route, atMs)
       requests.push([route, random.chance(scattered) ? 500 : usual])
     }
-    const current = network.peer(host).objects.get('Shop')!.state.current!
+    const current = network.peer(host).queries.objects.get('Shop')!.state.current!
     const metrics = new CallMetrics({ post: (event) => network.step(host, event) })
     const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: () => 1 })
     const counter = served.counterOf('Shop', { ...current, process: PROCESS }, 1)
@@ -120,7 +120,7 @@ function soak(seed: number, broken?: string): Soaked {
   const offsetMs = random.below(WINDOW_MS)
   const pass = (ms: number, isSoaking: boolean): void => {
     network.run(ms)
-    const halt = waiting.haltOf(waiting.log.schema.at('Shop', 2)!, 'Shop')
+    const halt = waiting.queries.haltOf(waiting.queries.log.schema.at('Shop', 2)!, 'Shop')
     if (halt === undefined) return
     if (isSoaking) causes.add(halt.cause)
     wasSuspect ||= fleet.status('peer-b').halts!.some(({ blamesVersion }) => blamesVersion)

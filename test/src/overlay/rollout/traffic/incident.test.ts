@@ -34,7 +34,7 @@ class Shop {
             ? { route, calls: 20, failed: 20, leading: 0 }
             : { route, calls: 20, failed: 0, leading: 20 }
         )
-        const { attempt } = network.peer(host).objects.get('Shop')!.state.current!
+        const { attempt } = network.peer(host).queries.objects.get('Shop')!.state.current!
         const counts = { calls: 20 * routes.length, failed: 20 * broken.length }
         network.step(host, { type: 'measured', object: 'Shop', attempt, routes, ...counts })
       }

@@ -19,10 +19,10 @@ class Served extends LonePeer {
   }
 
   get object() {
-    return this.peer.objects.get(OBJECT)!
+    return this.peer.queries.objects.get(OBJECT)!
   }
   get report() {
-    return trafficAt(this.peer.annexOf(this.peer.id), OBJECT, this.object.record().version)!
+    return trafficAt(this.peer.queries.annexOf(this.peer.queries.id), OBJECT, this.object.record().version)!
   }
 
   /** @param failed the number of failed calls in each window */
@@ -30,10 +30,10 @@ class Served extends LonePeer {
     for (let at = 0; at < windows; at++) {
       const window = new CallWindow()
       for (let call = 0; call < calls; call++) window.count(call < failed, durationMs)
-      const before = this.peer.annexOf(this.peer.id)
+      const before = this.peer.queries.annexOf(this.peer.queries.id)
       this.passes(WINDOW_MS)
       this.step({ type: 'measured', object: OBJECT, attempt: this.object.state.current!.attempt, ...window })
-      if (this.peer.annexOf(this.peer.id) !== before) this.publications += 1
+      if (this.peer.queries.annexOf(this.peer.queries.id) !== before) this.publications += 1
     }
   }
 
@@ -158,7 +158,7 @@ describe('what a peer publishes about its calls (SPEC S52)', () => {
   it('S52: without calls, the report shows zero and adds no field to the annex', () => {
     const peer = new Served()
     assert.equal(peer.report.served, 0)
-    assert.equal(peer.peer.annexOf(peer.peer.id).traffic, undefined)
+    assert.equal(peer.peer.queries.annexOf(peer.peer.queries.id).traffic, undefined)
     assert.equal(trafficAt({}, OBJECT, 1), undefined, 'an earlier release reports nothing')
   })
 
