@@ -9,7 +9,7 @@ import { PlacedRefusal, type Refusal } from '../../../src/errors.ts'
 import { removeFile } from '../../base/files/removed-trees.ts'
 import { obstacle } from '../../base/os/system-errors.ts'
 import { isOwnHost, type Place } from '../config/http-address.ts'
-import type { HeldSockets } from '../gateway/held-sockets.ts'
+import type { HeldSockets } from '../listeners/held-sockets.ts'
 import type { ObservedPeer } from './readiness.ts'
 import type { HttpServer, ServerLimits } from './server.ts'
 

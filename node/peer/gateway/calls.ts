@@ -17,7 +17,7 @@ import {
 } from '../../library/program/http-call.ts'
 import type { RoutedRequest, Router } from '../calls/router.ts'
 import type { FirstVersion, Pinned } from '../config/http-address.ts'
-import { route } from '../dashboard/base-server.ts'
+import { route } from '../listeners/base-server.ts'
 import type { MemoryBudget } from './memory-budget.ts'
 import type { Route, SettledRoute } from './passthrough.ts'
 

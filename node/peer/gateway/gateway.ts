@@ -11,9 +11,9 @@ import { type Problem, withholdCause } from '../../base/http/problem.ts'
 import { pollUntil } from '../../base/os/polling.ts'
 import { isOwnHost, type Pinned, pin, pinnedOf, selectsListener } from '../config/http-address.ts'
 import { formatListenerUrl, isAddressMissing, openPort } from '../dashboard/listener.ts'
-import { limitConnections } from '../dashboard/request-origin.ts'
+import type { HeldSockets } from '../listeners/held-sockets.ts'
+import { limitConnections } from '../listeners/request-origin.ts'
 import type { CallingPeer } from './calls.ts'
-import type { HeldSockets } from './held-sockets.ts'
 import { MemoryBudget } from './memory-budget.ts'
 import { RefusedHosts } from './refused-hosts.ts'
 import { RequestOrder } from './request-order.ts'
@@ -350,7 +350,7 @@ async function callServer(
   budget: MemoryBudget,
   log: Logger
 ): Promise<HttpServer> {
-  const { createApplication } = await import('../dashboard/base-server.ts')
+  const { createApplication } = await import('../listeners/base-server.ts')
   const { addCalls } = await import('./calls.ts')
   const limits = { headersMs: HEADERS_MS, requestMs: CALL_REQUEST_MS }
   const logCause = logWithheldCauses(pinned, log)

@@ -53,7 +53,7 @@ async function bindPorts(file: string): Promise<void> {
 }
 
 async function bindPort(store: SocketStore, host: string, port: number): Promise<void> {
-  const { descriptorOf } = await import('./held-sockets.ts')
+  const { descriptorOf } = await import('../listeners/held-sockets.ts')
   const hand = (descriptor: number): void => store.add(store.addressOf(descriptor)!, descriptor)
   const server = createServer().listen({ host, port })
   try {

@@ -86,7 +86,7 @@ export class LocalListeners {
     )
       return
     const [{ HeldSockets }, { awaitService }] = await Promise.all([
-      import('../../gateway/held-sockets.ts'),
+      import('../../listeners/held-sockets.ts'),
       import('./queued-connections.ts')
     ])
     this.#activation = {

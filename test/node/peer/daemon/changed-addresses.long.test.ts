@@ -118,7 +118,7 @@ describe('hosts whose addresses change (network namespaces)', function () {
   })
 
   it("J9: a missing address is reported for a socket from the unit's store, but not for that of a socket unit", () => {
-    const code = `import { HeldSockets } from '${sourceOf('peer/gateway/held-sockets.ts')}'
+    const code = `import { HeldSockets } from '${sourceOf('peer/listeners/held-sockets.ts')}'
       for (const LISTEN_FDNAMES of ['10.0.0.1%3A80', 'web.socket'])
         console.log((await new HeldSockets({ LISTEN_FDNAMES }).findAbsence({ host: '10.0.0.1', port: 80 }))?.code ?? 'none')`
     assert.equal(evaluate(network.host('host'), code), 'EADDRNOTAVAIL\nnone')

@@ -11,8 +11,8 @@ import { pino } from 'pino'
 import { isOwnHost, type Place, placeOf } from '../../../../node/peer/config/http-address.ts'
 import { type Listener, listen } from '../../../../node/peer/dashboard/listener.ts'
 import type { ObservedPeer } from '../../../../node/peer/dashboard/readiness.ts'
-import { limitConnections, originProblem } from '../../../../node/peer/dashboard/request-origin.ts'
 import type { ServerLimits } from '../../../../node/peer/dashboard/server.ts'
+import { limitConnections, originProblem } from '../../../../node/peer/listeners/request-origin.ts'
 import { until } from '../../../harness/fleet.ts'
 
 /** The access checks do not need a real peer. */
