@@ -47,6 +47,7 @@ const LAYERS = {
     'node/peer/attempts',
     'node/peer/config',
     'node/peer/status',
+    'node/peer/listeners',
     'node/peer/dashboard',
     'node/peer/gateway',
     'node/peer/daemon',

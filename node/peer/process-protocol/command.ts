@@ -1,7 +1,7 @@
-import type { Socket } from 'node:net'
+/** The interface for a command that runs in the environment of an application's version, in a hosted process of its own (SPEC Y37). */
+
 import type { Readable } from 'node:stream'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import type { ApplicationSetting } from './host.ts'
 
 export interface CommandPlan {
   /** The purpose of the process, as `ps` shows it. A `smoke` test gets `UPSTART_URL`, whose connections the daemon accepts. */
@@ -121,16 +121,4 @@ export async function forwardStream(source: Readable, send: Send): Promise<void>
   } finally {
     await Promise.all(unwritten.map(({ isWritten }) => isWritten))
   }
-}
-
-export interface CommandRequest extends CommandPlan, ApplicationSetting {
-  /** If this is undefined, the command has no input, and its output goes to the log. */
-  streams?: StreamSetting | undefined
-}
-
-/** The daemon calls these methods by name. */
-export interface RunningCommand extends Partial<CommandControls> {
-  accept?: (() => Promise<Socket>) | undefined
-  wait(): Promise<CommandExit>
-  stop(graceMs: number, signal: NodeJS.Signals): Promise<{ isKilled: boolean }>
 }

@@ -1,3 +1,5 @@
+/** Limits the length and rate of log lines from hosted processes, so that output neither floods a log nor delays anything. */
+
 import { inspect } from 'node:util'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { MAX_LINE_LENGTH } from '../../base/os/lines.ts'

@@ -15,7 +15,6 @@ import { logChangedValues } from '../../base/encoding/value-codec.ts'
 import { NotStarted } from '../../base/os/not-started.ts'
 import { lacksSpace } from '../../base/os/system-errors.ts'
 import { type StateChanges, watchBackups } from '../../base/sqlite/object-state.ts'
-import type { CommandRequest, RunningCommand } from '../process-protocol/command.ts'
 import { countdown } from '../process-protocol/deadlines.ts'
 import {
   type CallerSidePlan,
@@ -27,7 +26,7 @@ import {
 import type { Handlers } from '../process-protocol/ipc.ts'
 import { encoded, IpcChannel } from '../process-protocol/ipc.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
-import type { ProcessExtension } from './extension.ts'
+import type { CommandRequest, ProcessExtension, RunningCommand } from './extension.ts'
 import {
   callHandlers,
   type FailedCall,

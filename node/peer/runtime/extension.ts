@@ -1,8 +1,9 @@
 /** What a hosted process leaves to the platform. `node/platform/hosted-process.ts` implements these interfaces. */
 
+import type { Socket } from 'node:net'
 import type { TransformFunction } from '../../../src/versions/author-api.ts'
 import type { ObjectState } from '../../base/sqlite/object-state.ts'
-import type { CommandRequest, RunningCommand } from '../process-protocol/command.ts'
+import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '../process-protocol/command.ts'
 import type { ApplicationSetting } from '../process-protocol/host.ts'
 import type { IpcChannel } from '../process-protocol/ipc.ts'
 
@@ -24,4 +25,16 @@ export interface ProcessExtension {
   startCommand(request: CommandRequest, daemon: IpcChannel): Promise<RunningCommand>
   /** Imports all modules that are loaded on demand, so that they get into the compile cache. */
   compile(): Promise<unknown>
+}
+
+export interface CommandRequest extends CommandPlan, ApplicationSetting {
+  /** If this is undefined, the command has no input, and its output goes to the log. */
+  streams?: StreamSetting | undefined
+}
+
+/** The daemon calls these methods by name. */
+export interface RunningCommand extends Partial<CommandControls> {
+  accept?: (() => Promise<Socket>) | undefined
+  wait(): Promise<CommandExit>
+  stop(graceMs: number, signal: NodeJS.Signals): Promise<{ isKilled: boolean }>
 }
