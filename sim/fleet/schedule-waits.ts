@@ -6,6 +6,7 @@
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { ScheduleContext } from '../../src/schedule/custom-api.ts'
 import { readAnswer } from '../../src/schedule/custom-condition.ts'
+import { kindsWith } from '../../src/schedule/leaf-conditions.ts'
 import { combinedCondition, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { summarizeReason } from '../checks/reason-summary.ts'
@@ -16,7 +17,7 @@ import type { Convergence } from './convergence.ts'
 import type { Fleet } from './fleet.ts'
 
 /** The conditions that need not ever hold. */
-const OPEN_ENDED: ReadonlySet<string> = new Set(['custom', 'manual', 'quiet', 'lock'])
+const OPEN_ENDED: ReadonlySet<string> = new Set(kindsWith('isOpenEnded'))
 /** These reasons do not say which of their conditions causes the wait. */
 const COMBINED: ReadonlySet<string> = new Set(['any', 'not', 'notWhile'])
 /** How long a function that polls the clock is simulated without progress. Most such functions wait for a time of day. */

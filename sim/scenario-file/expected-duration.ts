@@ -3,9 +3,9 @@
  * only for estimates, because other peers may delay an upgrade further. `fleet/patience.ts` decides when a run is abandoned.
  */
 
-import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
+import { rulesOf } from '../../src/schedule/leaf-conditions.ts'
 import { type Condition, combinedCondition } from '../../src/schedule/schedule.ts'
-import { windowAt } from '../../src/schedule/window.ts'
+import { untilItTurns } from '../../src/schedule/window.ts'
 import { OnlineSessions } from '../network/online-times.ts'
 import { type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 
@@ -74,9 +74,6 @@ function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: S
 /** Returns the milliseconds until the last peer may start if nothing fails, or Infinity if that requires an operator. */
 function lastOf(when: Condition, now: number): number {
   switch (when.kind) {
-    case 'never':
-    case 'manual':
-      return Number.POSITIVE_INFINITY
     case 'any':
       return Math.min(...when.of.map((one) => lastOf(one, now)))
     case 'all':
@@ -85,33 +82,11 @@ function lastOf(when: Condition, now: number): number {
       return when.of.reduce((sum, one) => sum + lastOf(one, now + sum), 0)
     case 'byClass':
       return Math.max(...[...Object.values(when.classes), when.otherwise].map((one) => lastOf(one, now)))
-    case 'after':
-      return when.delayMs
-    case 'at':
-      return Math.max(0, when.timeMs - now)
-    case 'gradual':
-      return when.overMs
-    case 'random':
-      return when.withinMs
-    case 'quiet':
-      return when.forMs
-    case 'window':
-      return windowAt(when, now).isOpen ? 0 : untilItTurns(when, now)
     case 'not':
       return when.of.kind === 'window' ? untilItTurns(when.of, now) : 0
-    case 'canary':
-      return SETTLE_MS + when.soakMs
-    case 'waves':
-      return SETTLE_MS + when.everyMs * (when.ends.length - 1)
-    case 'domains':
-      return SETTLE_MS + when.everyMs * when.order.length
-    default:
+    case 'unknown':
       return 0
+    default:
+      return rulesOf(when).expectedMs(when, now)
   }
-}
-
-/** Returns the milliseconds until a window opens or, if it is open, until it closes. */
-function untilItTurns(window: Parameters<typeof windowAt>[0], now: number): number {
-  const { untilMs } = windowAt(window, now)
-  return untilMs === Number.POSITIVE_INFINITY ? 0 : untilMs - now
 }

@@ -1,21 +1,54 @@
 /**
- * Evaluates the conditions that depend on other peers. `canary` and `waves` select peers by their place, a pseudorandom number
+ * Evaluates the conditions that wait for other peers to upgrade. `canary` and `waves` select peers by their place, a pseudorandom number
  * from 0 to 1 (SPEC S7, S8). The place is a hash of the peer's id and the upgrade's entry, so all peers agree on the
- * canaries, and each upgrade has different ones, unless it names its first hosts (S69). `domains` selects peers by label, `after` by class, and
- * `signalled` counts ready peers.
+ * canaries, and each upgrade has different ones, unless it names its first hosts (S69). `domains` selects peers by label, and `after` by class.
  */
 
 import { shortened } from '../waiting-times.ts'
-import { awaitCohorts, type Cohort, type PublishedCalls, sayUnsettled } from './cohort-wait.ts'
+import { MILLION } from './bounds.ts'
+import { awaitCohorts, type Cohort, type PublishedCalls } from './cohort-wait.ts'
 import { formatTime } from './duration.ts'
-import { MAX_JUDGED, type Panel, type PeerSample, SETTLE_MS } from './peer-sample.ts'
-import { type ConditionOf, filtersOf, MILLION } from './schedule.ts'
+import { type Filter, MAX_JUDGED, type Panel, type PeerSample, SETTLE_MS } from './peer-sample.ts'
 import { type Evaluation, type Verdict, wait, withFacts } from './verdict.ts'
 
-type Waves = ConditionOf<'canary' | 'waves'>
-type Share = ConditionOf<'canary'>['share']
+/** The conditions that make a peer wait until a set of other peers has upgraded. */
+export type CohortCondition =
+  | {
+      kind: 'canary'
+      share: { perMillion: number } | { count: number }
+      soakMs: number
+      success?: number
+      minimumCalls?: number
+    }
+  | { kind: 'waves'; ends: number[]; everyMs: number; success: number; minimumCalls?: number }
+  | { kind: 'domains'; by: string; order: string[][]; everyMs: number; success: number; minimumCalls?: number }
+  | { kind: 'afterClass'; class: string; version: number; success: number }
 
-const minimumOf = ({ minimumCalls }: Waves | ConditionOf<'domains'>, published: PublishedCalls) =>
+type CohortOf<Kind extends CohortCondition['kind']> = Extract<CohortCondition, { kind: Kind }>
+type Waves = CohortOf<'canary' | 'waves'>
+type Share = CohortOf<'canary'>['share']
+
+const LOWEST: Filter = { by: 'place', from: 0, to: MILLION }
+
+/** Returns the panels that a condition waits for. The last wave has no panel, because no peer waits for it. */
+export function cohortFilters(condition: CohortCondition): Filter[] {
+  switch (condition.kind) {
+    case 'canary':
+      return [LOWEST]
+    case 'waves':
+      // The first wave takes the known peers with the lowest places, however high those places are, so that it always has at
+      // least one member.
+      return condition.ends
+        .slice(0, -1)
+        .map((to, at) => (at === 0 ? LOWEST : { by: 'place', from: condition.ends[at - 1]!, to }))
+    case 'domains':
+      return condition.order.map((values) => ({ by: 'label', label: condition.by, values }))
+    case 'afterClass':
+      return [{ by: 'class', class: condition.class, version: condition.version }]
+  }
+}
+
+const minimumOf = ({ minimumCalls }: Waves | CohortOf<'domains'>, published: PublishedCalls) =>
   minimumCalls === undefined ? undefined : { calls: minimumCalls, published }
 
 /** Treats canaries as the first of two waves. Each later wave is a range of places, in millionths. */
@@ -40,7 +73,7 @@ export function evaluateWaves(
   const { first, later, soakMs } = wavesOf(condition)
   const place = peers.place * MILLION
   if ('perMillion' in first && place < first.perMillion) return { go: true, progress }
-  const panels = filtersOf(condition).map((filter) => peers.panel(filter))
+  const panels = cohortFilters(condition).map((filter) => peers.panel(filter))
   const leaders = firstWave(first, panels[0]!)
   if (leaders.some((one) => one.peer === peers.self)) return evaluateLeader(kind, evaluation, panels[0]!.settledMs)
   if (leaders.length === 0) {
@@ -99,7 +132,7 @@ const waveName = (condition: Waves, at: number): string =>
   condition.kind === 'canary' ? 'canaries' : `wave ${at + 1} of ${condition.ends.length}`
 
 export function evaluateDomains(
-  condition: ConditionOf<'domains'>,
+  condition: CohortOf<'domains'>,
   evaluation: Evaluation,
   labels: Readonly<Record<string, string>>,
   sample: () => PeerSample,
@@ -110,7 +143,7 @@ export function evaluateDomains(
   const own = found < 0 ? order.length : found
   if (own === 0) return { go: true, progress: evaluation.progress }
   const peers = sample()
-  const filters = filtersOf(condition)
+  const filters = cohortFilters(condition)
   const nameOf = (at: number): string => `${by}=${order[at]!.join('|')}`
   const panels = filters.slice(0, own).map((filter) => peers.panel(filter))
   const unknown = panels.findIndex((one) => one.judged.length === 0 && !one.wasKnown)
@@ -155,12 +188,12 @@ function isMostlyDone(peers: PeerSample): boolean {
 }
 
 export function evaluateAfterClass(
-  condition: ConditionOf<'afterClass'>,
+  condition: CohortOf<'afterClass'>,
   evaluation: Evaluation,
   peers: PeerSample
 ): Verdict {
   const { kind, version, success } = condition
-  const { judged, settledMs } = peers.panel(filtersOf(condition)[0]!)
+  const { judged, settledMs } = peers.panel(cohortFilters(condition)[0]!)
   const name = `service ${condition.class}`
   if (judged.length > 0) {
     const cohort = { name, judged: judged.slice(0, MAX_JUDGED), settledMs }
@@ -169,31 +202,4 @@ export function evaluateAfterClass(
   const waits = wait(kind, evaluation.progress, `waits for ${name}: no peer that hosts it is known`)
   if (settledMs === undefined) return { ...waits, unsure: true }
   return settledMs >= shortened(SETTLE_MS) ? waits : { ...waits, inMs: shortened(SETTLE_MS) - settledMs, unsure: true }
-}
-
-const SCOPES: Readonly<Record<ConditionOf<'signalled'>['of'], string>> = {
-  neighbours: 'its neighbours and itself',
-  group: 'its group',
-  sample: 'the peers that it knows'
-}
-
-/** Once this condition is met it stays met, because a peer that has upgraded need not remain ready. */
-export function evaluateSignalled(
-  { kind, of, share }: ConditionOf<'signalled'>,
-  { path, progress }: Evaluation,
-  peers: PeerSample
-): Verdict {
-  if (progress[path] === 1) return { go: true, progress }
-  const { known, ready, settledMs } = peers.countReady(of)
-  if (known === 0) {
-    const sentence = 'waits until its group is ready, but this peer has no group; start the peer with --group'
-    return { ...wait(kind, progress, sentence), unsure: true }
-  }
-  const needed = Math.ceil((known * share) / MILLION)
-  const sentence = `waits until ${needed} of ${known} peers are ready (${SCOPES[of]}): currently ${ready}`
-  if (settledMs !== undefined && settledMs >= shortened(SETTLE_MS))
-    return ready < needed ? wait(kind, progress, sentence) : { go: true, progress: { ...progress, [path]: 1 } }
-  const inMs = settledMs === undefined ? undefined : shortened(SETTLE_MS) - settledMs
-  const said = ready < needed ? sentence : `${sentence}; ${sayUnsettled(settledMs === undefined)}`
-  return { ...wait(kind, progress, said, inMs), unsure: true }
 }

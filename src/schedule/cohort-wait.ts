@@ -9,11 +9,12 @@
  * unless the hosts are independent.
  */
 import { formatCount, peersInReason } from '../format.ts'
+import type { WaitKind } from '../wait-kinds.ts'
 import { shortened } from '../waiting-times.ts'
+import { MILLION } from './bounds.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { withoutDeadline } from './earlier-releases.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
-import { type Condition, MILLION } from './schedule.ts'
 import {
   countTime,
   type Evaluation,
@@ -49,7 +50,7 @@ export interface PublishedCalls {
 }
 
 export interface CohortRules {
-  readonly kind: Condition['kind']
+  readonly kind: WaitKind
   readonly version: number
   /** The fraction of each cohort that must run the version, in millionths. */
   readonly success: number

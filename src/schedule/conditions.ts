@@ -1,23 +1,19 @@
 /**
  * Evaluates the condition of a schedule to a verdict, which is either to proceed or to wait for a stated reason
  * (SPEC S2 to S10, S27). The evaluation is a pure function. The caller passes the progress in and stores the new progress, so
- * soak times survive restarts.
+ * soak times survive restarts. This file combines the verdicts of the conditions in `leaf-conditions.ts`.
  */
 
-import { peersInReason } from '../format.ts'
-import { evaluateAfterClass, evaluateDomains, evaluateSignalled, evaluateWaves } from './canaries-and-waves.ts'
-import type { PublishedCalls } from './cohort-wait.ts'
-import { type CustomAnswer, evaluateCustom, listCustomModules } from './custom-condition.ts'
-import { formatDuration, formatTime } from './duration.ts'
+import { listCustomModules } from './custom-condition.ts'
+import { formatTime } from './duration.ts'
+import type { Facts } from './facts.ts'
 import { describeUnknown } from './forward-compatibility.ts'
-import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
-import type { PeerSample } from './peer-sample.ts'
-import { branchOf, type Condition, type ConditionOf, hasDeadline } from './schedule.ts'
+import { rulesOf } from './leaf-conditions.ts'
+import { branchOf, type Condition, hasDeadline } from './schedule.ts'
 import { selectsPeer } from './selected-peers.ts'
 import {
   awaitsApproval,
   awaitsOperator,
-  countTime,
   type Evaluation,
   earlier,
   type Progress,
@@ -25,42 +21,8 @@ import {
   type Reason,
   type Verdict,
   type Wait,
-  wait,
-  withFacts,
-  without
+  wait
 } from './verdict.ts'
-import { windowAt } from './window.ts'
-
-/** The inputs of conditions. Expensive inputs are functions, which are called only by the conditions that need them. */
-export interface Facts extends PublishedCalls {
-  /** Whether an operator has approved the upgrade. */
-  readonly approved: boolean
-  /** The wall-clock time in Unix milliseconds. */
-  readonly now: number
-  /** The peer's own id, which `where` compares with `PEER_LABEL`. */
-  readonly peer?: string
-  /** The peer's own labels. */
-  readonly labels: Readonly<Record<string, string>>
-  others(): PeerSample
-  /** Whether another peer cannot upgrade before this peer has. It is omitted if this peer is in nobody's way. */
-  isBlocking?: (peer: string) => boolean
-  /** Returns the last result of a custom schedule's code. */
-  customAnswer(module: string): CustomAnswer
-  /** Returns a number from 0 to 1 that is fixed for this peer, this upgrade and the salt. */
-  place(salt: string): number
-  /** Returns a new random number from 0 to 1, from the peer's own generator. */
-  random(): number
-  /** Returns all names that the object's class has had. */
-  classes(): readonly string[]
-  /** Whether the service of a class has been removed. By default, none has. */
-  isRemoved?(className: string): boolean
-  /** Returns why the wall clock cannot be trusted, or undefined if it can (S27). */
-  clockError(): string | undefined
-  /** Whether this node serves fewer than `loadBelow` calls per second, or undefined if that has not been measured yet. */
-  isQuiet(loadBelow: number): boolean | undefined
-  /** The locks that programs on this host hold. */
-  readonly locks: readonly { readonly name: string; readonly reason: string }[]
-}
 
 /**
  * @param passedMs how long the peer has been running since the last evaluation with this progress
@@ -73,39 +35,6 @@ export function evaluate(condition: Condition, progress: Progress, passedMs: num
 function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts): Verdict {
   const { path, progress } = evaluation
   switch (condition.kind) {
-    case 'immediately':
-      return { go: true, progress }
-    case 'never':
-      return wait('never', progress, 'this node never upgrades by this schedule')
-    case 'manual':
-      return facts.approved ? { go: true, progress } : wait('manual', progress, 'waits for an approval')
-    case 'where':
-      return evaluateWhere(condition.labels, progress, facts)
-    case 'after':
-      return evaluateDelay('after', condition.delayMs, evaluation, `${formatDuration(condition.delayMs)} in all`)
-    case 'gradual':
-      return evaluateGradual(condition, evaluation, facts)
-    case 'random':
-      return evaluateRandom(condition, evaluation, facts)
-    case 'at':
-    case 'window':
-      return evaluateByClock(condition, progress, facts)
-    case 'quiet':
-      return evaluateQuiet(condition, evaluation, facts)
-    case 'lock':
-      return evaluateLock(condition, evaluation, facts)
-    case 'canary':
-    case 'waves':
-      return unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts)
-    case 'domains':
-      return unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts)
-    case 'afterClass':
-      if (facts.isRemoved?.(condition.class) === true) return { go: true, progress: evaluation.progress }
-      return evaluateAfterClass(condition, evaluation, facts.others())
-    case 'signalled':
-      return evaluateSignalled(condition, evaluation, facts.others())
-    case 'custom':
-      return evaluateCustom(condition, progress, facts.customAnswer(condition.module))
     case 'unknown':
       return wait('unknown', progress, describeUnknown([condition])!)
     case 'byClass': {
@@ -120,120 +49,9 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
       return evaluateAll(condition.of, evaluation, facts)
     case 'sequence':
       return evaluateSequence(condition.of, evaluation, facts)
+    default:
+      return rulesOf(condition).evaluate(condition, evaluation, facts)
   }
-}
-
-/** A peer does not wait for a peer that is waiting for it (SPEC X5). */
-const unlessBlocking = (verdict: Verdict, { isBlocking }: Facts): Verdict =>
-  !verdict.go && isBlocking !== undefined && verdict.reason.peers?.length && verdict.reason.peers.every(isBlocking)
-    ? proceed(verdict.progress, undefined)
-    : verdict
-
-function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, facts: Facts): Verdict {
-  const labels = withPeerLabel(facts)
-  const mismatch = Object.entries(wanted).find(([label, values]) => !values.includes(labels[label] ?? ''))
-  if (mismatch === undefined) return { go: true, progress }
-  const [label, values] = mismatch
-  if (label === PEER_LABEL) return wait('where', progress, `is only for ${peersInReason(...values)}`)
-  const own = labels[label] === undefined ? `has no label ${label}` : `has ${label}=${labels[label]}`
-  return wait('where', progress, `is for peers with ${label}=${values.join('|')}; this peer ${own}`)
-}
-
-/** Holds once the delay has passed. @param detail the end of the reason, which explains the delay */
-function evaluateDelay(kind: Reason['kind'], delayMs: number, evaluation: Evaluation, detail: string): Verdict {
-  const { path, progress, passedMs, now } = evaluation
-  // The time is capped, so that the progress stops changing and causes no further writes.
-  const elapsedMs = path in progress ? Math.min(delayMs, progress[path]! + passedMs) : 0
-  const next = { ...progress, [path]: elapsedMs }
-  const leftMs = delayMs - elapsedMs
-  if (leftMs <= 0) return { go: true, progress: next }
-  const until = now + leftMs
-  return withFacts(wait(kind, next, `waits until ${formatTime(until)}, ${detail}`, leftMs), { until })
-}
-
-/** The rate of upgrades at the end of a `growing` rollout, as a multiple of the rate at its start. */
-const GROWTH = 64
-
-function evaluateGradual({ overMs, shape }: ConditionOf<'gradual'>, evaluation: Evaluation, facts: Facts): Verdict {
-  const place = facts.place(`gradual${evaluation.path}`)
-  const share = shape === 'even' ? place : Math.log(1 + place * (GROWTH - 1)) / Math.log(GROWTH)
-  const detail = `the time assigned to this peer within ${formatDuration(overMs)}`
-  return evaluateDelay('gradual', Math.floor(overMs * share), evaluation, detail)
-}
-
-/** The delay is drawn once, and is stored with the elapsed time. */
-function evaluateRandom({ withinMs }: ConditionOf<'random'>, evaluation: Evaluation, facts: Facts): Verdict {
-  const key = `${evaluation.path}/drawn`
-  const drawnMs = evaluation.progress[key] ?? Math.floor(facts.random() * withinMs)
-  const progress = { ...evaluation.progress, [key]: drawnMs }
-  const detail = `a time chosen at random within ${formatDuration(withinMs)}`
-  return evaluateDelay('random', drawnMs, { ...evaluation, progress }, detail)
-}
-
-/** While the clock may be wrong, it is unknown whether the scheduled time has arrived. */
-function evaluateByClock(
-  condition: ConditionOf<'at' | 'window'>,
-  progress: Progress,
-  { now, clockError }: Facts
-): Verdict {
-  const error = clockError()
-  if (error !== undefined) return { ...wait('clock', progress, `${error}; correct the clock`), unsure: true }
-  if (condition.kind === 'at') {
-    const inMs = condition.timeMs - now
-    if (inMs <= 0) return { go: true, progress }
-    const until = condition.timeMs
-    return withFacts(wait('at', progress, `waits until ${formatTime(until)}`, inMs), { until })
-  }
-  const { isOpen, untilMs } = windowAt(condition, now)
-  const inMs = untilMs - now
-  if (isOpen) return { go: true, progress, forMs: inMs }
-  const window = `waits for its window (${condition.cron} ${condition.timezone})`
-  if (inMs === Number.POSITIVE_INFINITY)
-    return withFacts(wait('window', progress, `${window}, which never opens again`), { endedBy: 'operator' })
-  return withFacts(wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs), {
-    until: untilMs
-  })
-}
-
-/**
- * The time between two consecutive evaluations counts if the node was quiet at both. As a result, little time is lost when the
- * peer restarts.
- */
-function evaluateQuiet(
-  { loadBelow, forMs }: ConditionOf<'quiet'>,
-  evaluation: Evaluation,
-  { isQuiet, now }: Facts
-): Verdict {
-  const { path, progress } = evaluation
-  const mark = `${path}/quiet`
-  const quiet = isQuiet(loadBelow)
-  if (quiet === undefined) {
-    const sentence = 'waits for the first measurement of its load'
-    return { ...wait('quiet', without(progress, mark), sentence), unsure: true }
-  }
-  if (!quiet) {
-    const sentence = `waits until it has served fewer than ${loadBelow} calls per second for ${formatDuration(forMs)}`
-    return wait('quiet', without(progress, mark, path), sentence)
-  }
-  const counted = countTime(evaluation, path, mark, forMs)
-  const leftMs = forMs - counted[path]!
-  if (leftMs <= 0) return { go: true, progress: counted }
-  const sentence = `waits until ${formatTime(now + leftMs)}, ${formatDuration(forMs)} in all with fewer than ${loadBelow} calls per second`
-  return withFacts(wait('quiet', counted, sentence, leftMs), { until: now + leftMs })
-}
-
-/** The timeout covers all locks together, so a program cannot block an upgrade forever by taking a lock repeatedly. */
-function evaluateLock({ timeoutMs }: ConditionOf<'lock'>, evaluation: Evaluation, { locks, now }: Facts): Verdict {
-  const { path, progress } = evaluation
-  const mark = `${path}/held`
-  const [first] = locks
-  if (first === undefined) return { go: true, progress: without(progress, mark) }
-  const counted = countTime(evaluation, path, mark, timeoutMs)
-  const leftMs = timeoutMs - counted[path]!
-  if (leftMs <= 0) return { go: true, progress: counted }
-  const more = locks.length > 1 ? ` and ${locks.length - 1} more` : ''
-  const sentence = `waits for lock "${first.name}" (${first.reason})${more}, until ${formatTime(now + leftMs)} at the latest`
-  return withFacts(wait('lock', counted, sentence, leftMs), { deadline: now + leftMs })
 }
 
 function evaluateNot(child: Condition, evaluation: Evaluation, facts: Facts): Verdict {

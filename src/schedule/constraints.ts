@@ -4,8 +4,9 @@
  * decided here.
  */
 
-import { evaluate, type Facts } from './conditions.ts'
+import { evaluate } from './conditions.ts'
 import { formatTime } from './duration.ts'
+import type { Facts } from './facts.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { type Evidence, findHalt } from './guard.ts'
 import type { Condition, RealConstraint } from './schedule.ts'

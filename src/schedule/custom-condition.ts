@@ -4,9 +4,7 @@
  */
 import { z } from 'zod'
 import type { ScheduleAnswer, ScheduleFacts } from './custom-api.ts'
-import { formatDuration } from './duration.ts'
 import { type Condition, conditionsOf, MAX_DELAY_MS } from './schedule.ts'
-import { type Progress, proceed, type Verdict, wait } from './verdict.ts'
 
 /** The minimum time between two runs of the code while an object waits. */
 export const MIN_INTERVAL_MS = 5_000
@@ -38,37 +36,6 @@ export function readAnswer(value: unknown): ScheduleAnswer {
   const answer = parsed.data
   const next = answer.inMs === undefined ? {} : { inMs: Math.max(MIN_INTERVAL_MS, answer.inMs) }
   return 'go' in answer ? { go: true, ...next } : { wait: answer.wait.slice(0, MAX_REASON_LENGTH), ...next }
-}
-
-/** The last result of the code. `inMs` is the delay until it runs again. */
-export type CustomAnswer =
-  | { known: 'asked' }
-  | { known: 'answer'; answer: ScheduleAnswer; inMs: number | undefined }
-  /** The code has answered, but the peer does not act on that yet. */
-  | { known: 'delayed'; reason: string; inMs: number | undefined }
-  | { known: 'failure'; reason: string; againMs: number; inMs: number | undefined }
-
-/** After a failure it is unknown whether the condition holds, so an enclosing `not` waits too. */
-export function evaluateCustom(
-  { module }: Extract<Condition, { kind: 'custom' }>,
-  progress: Progress,
-  last: CustomAnswer
-): Verdict {
-  switch (last.known) {
-    case 'asked':
-      return { ...wait('custom', progress, `${module} has not returned a result yet`), unsure: true }
-    case 'delayed':
-      return { ...wait('turn', progress, last.reason, last.inMs), unsure: true }
-    case 'failure': {
-      const sentence = `${module} failed: ${last.reason}; it runs again after ${formatDuration(last.againMs)}`
-      return { ...wait('custom', progress, sentence, last.inMs), unsure: true }
-    }
-    case 'answer': {
-      const { answer, inMs } = last
-      if ('wait' in answer) return wait('custom', progress, `${module} says: ${answer.wait}`, inMs)
-      return proceed(progress, inMs)
-    }
-  }
 }
 
 /** Returns a deep copy of plain data, with `rename` applied to the module path of each custom condition. */

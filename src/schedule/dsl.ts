@@ -3,20 +3,10 @@
  * exactly what was signed.
  */
 import { Refusal } from '../errors.ts'
+import { MAX_DELAY_MS, MAX_MINIMUM_CALLS, MILLION } from './bounds.ts'
 import { DURATION_FORM, parseDuration, parseTime, TIME_FORM } from './duration.ts'
-import { MAX_JUDGED } from './peer-sample.ts'
-import {
-  type Condition,
-  type Constraint,
-  conditionSchema,
-  MAX_DELAY_MS,
-  MAX_MINIMUM_CALLS,
-  MILLION,
-  type ReadinessScope,
-  type Schedule,
-  type Slower,
-  type Worse
-} from './schedule.ts'
+import { MAX_JUDGED, type ReadinessScope } from './peer-sample.ts'
+import { type Condition, type Constraint, conditionSchema, type Schedule, type Slower, type Worse } from './schedule.ts'
 import { DEFAULT_SLOWER, DEFAULT_WORSE, MOST_WEIGHT } from './traffic-comparison.ts'
 import { windowError } from './window.ts'
 

@@ -3,6 +3,7 @@
  * for one host (SPEC L46, L47).
  */
 import { memoize } from '../caches.ts'
+import { kindsWith } from './leaf-conditions.ts'
 import {
   type Condition,
   type ConditionOf,
@@ -19,8 +20,8 @@ type Kinds = ReadonlySet<Condition['kind']>
 type Cohorts = ConditionOf<'canary' | 'waves' | 'domains'>
 
 const COHORTS: Kinds = new Set(['canary', 'waves', 'domains'])
-const CLOCK: Kinds = new Set(['window', 'at'])
-const PACE: Kinds = new Set([...COHORTS, 'after', 'gradual', 'random', 'quiet', 'signalled'])
+const CLOCK: Kinds = new Set(kindsWith('readsClock'))
+const PACE: Kinds = new Set(kindsWith('setsPace'))
 
 const contains = (condition: Condition, kinds: Kinds): boolean =>
   [...conditionsOf(condition)].some(({ kind }) => kinds.has(kind))

@@ -3,7 +3,6 @@
  * canaries. All peers eventually agree on its members, whatever the size of the fleet. Each member's state comes from its
  * signed record.
  */
-import type { Filter, ReadinessScope } from './schedule.ts'
 
 /**
  * Only this many members of a panel are judged, namely the members with the lowest places. That gives enough evidence at a
@@ -12,6 +11,15 @@ import type { Filter, ReadinessScope } from './schedule.ts'
 export const MAX_JUDGED = 64
 /** A panel is trusted once its members have been the same for this long, because gossip needs a few rounds. */
 export const SETTLE_MS = 15_000
+
+/** Selects the members of a panel: by a range of places in millionths, by the values of a label, or by a hosted class. */
+export type Filter =
+  | { by: 'place'; from: number; to: number }
+  | { by: 'label'; label: string; values: readonly string[] }
+  | { by: 'class'; class: string; version: number }
+
+/** Which peers are counted when readiness is checked: the peer's neighbours, the members of its group, or all peers that it knows. */
+export type ReadinessScope = 'neighbours' | 'group' | 'sample'
 
 /**
  * A peer's state with respect to a version:

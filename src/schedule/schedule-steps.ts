@@ -1,15 +1,13 @@
 /** Describes a schedule as a list of steps for display. Peers do not use these steps; they evaluate the conditions directly. */
-import { formatCount, formatPercent, peersInReason } from '../format.ts'
-import { firstWave } from './canaries-and-waves.ts'
-import { formatDuration } from './duration.ts'
+import { type CohortCondition, firstWave } from './canaries-and-waves.ts'
+import { formatLabels, type LeafCondition, rulesOf } from './leaf-conditions.ts'
 import { describeMarker, isMarker } from './markers.ts'
 import { PEER_LABEL } from './peer-label.ts'
-import { type Candidate, MAX_JUDGED } from './peer-sample.ts'
+import { type Candidate, type Filter, MAX_JUDGED } from './peer-sample.ts'
 import {
   branchOf,
   type Condition,
   dependsOnPeers,
-  type Filter,
   filtersOf,
   hasDeadline,
   MILLION,
@@ -57,18 +55,6 @@ export const formatStep = ({ text, constraints = [] }: Pick<ScheduleStep, 'text'
 
 function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep[] {
   const { kind } = condition
-  const cohorts = (names: readonly string[], soakMs: number, success: number): ScheduleStep[] =>
-    filtersOf(condition).map((filter, at) => ({
-      kind,
-      text: names[at]!,
-      cohort: {
-        filter,
-        membersOf: atMost,
-        success,
-        ...('minimumCalls' in condition ? { minimumCalls: condition.minimumCalls } : {})
-      },
-      soakMs
-    }))
   switch (kind) {
     case 'immediately':
       return []
@@ -84,31 +70,31 @@ function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep
       return stepsIn(branchOf(condition, classes)[1], classes)
     case 'canary': {
       const { share, soakMs, success = MILLION } = condition
-      const text =
-        'count' in share
-          ? `canaries: ${formatCount(share.count, 'peer')}`
-          : `canaries: ${formatPercent(share.perMillion / 1e6)} of the fleet`
-      return cohorts([text], soakMs, success).map((step) => withLeaders(step, share))
+      return cohortSteps(condition, soakMs, success).map((step) => withLeaders(step, share))
     }
     case 'waves': {
       const { ends, everyMs, success } = condition
-      const names = ends.map(
-        (end, at) => `wave ${at + 1} of ${ends.length}: up to ${formatPercent(end / 1e6)} of the fleet`
-      )
-      const [first, ...later] = cohorts(names, everyMs, success)
+      const [first, ...later] = cohortSteps(condition, everyMs, success)
       return first === undefined ? [] : [withLeaders(first, { perMillion: ends[0]! }), ...later]
     }
     case 'domains':
-      return cohorts(
-        condition.order.map((values) => `peers with ${condition.by}=${values.join('|')}`),
-        condition.everyMs,
-        condition.success
-      )
+      return cohortSteps(condition, condition.everyMs, condition.success)
     case 'afterClass':
-      return cohorts([`peers of ${condition.class}, once they run version ${condition.version}`], 0, condition.success)
+      return cohortSteps(condition, 0, condition.success)
     default:
       return [{ kind, text: conditionText(condition, classes), cohort: null, soakMs: 0 }]
   }
+}
+
+function cohortSteps(condition: CohortCondition, soakMs: number, success: number): ScheduleStep[] {
+  const phrases = phrasesOf(condition)
+  const minimum = 'minimumCalls' in condition ? { minimumCalls: condition.minimumCalls } : {}
+  return filtersOf(condition).map((filter, at) => ({
+    kind: condition.kind,
+    text: phrases[at]!,
+    cohort: { filter, membersOf: atMost, success, ...minimum },
+    soakMs
+  }))
 }
 
 function withLeaders(step: ScheduleStep, share: Parameters<typeof firstWave>[0]): ScheduleStep {
@@ -143,46 +129,14 @@ const isBranch = (condition: Condition): boolean =>
 
 const separatorOf = (alternatives: readonly Condition[]): string => (alternatives.every(isBranch) ? '; ' : ', or ')
 
-const labelsText = (labels: Readonly<Record<string, string[]>>): string =>
-  Object.entries(labels)
-    .map(([label, values]) => `${label}=${values.join('|')}`)
-    .join(', ')
-
 function conditionText(condition: Condition, classes: readonly string[]): string {
   const text = (one: Condition): string => conditionText(one, classes)
   switch (condition.kind) {
-    case 'immediately':
-      return 'at once'
-    case 'never':
-      return 'never'
-    case 'manual':
-      return 'an operator approves it'
-    case 'after':
-      return `${formatDuration(condition.delayMs)} have passed`
-    case 'at':
-      return `from ${new Date(condition.timeMs).toISOString().replace(/\.000Z$/, 'Z')} on`
-    case 'gradual':
-      return `one peer after another over ${formatDuration(condition.overMs)}`
-    case 'random':
-      return `each peer at a random time within ${formatDuration(condition.withinMs)}`
-    case 'window':
-      return `in a window: ${condition.cron} ${condition.timezone}, for ${formatDuration(condition.durationMs)}`
-    case 'quiet':
-      return `when a peer has had fewer than ${condition.loadBelow} calls per second for ${formatDuration(condition.forMs)}`
-    case 'lock':
-      return `while no program on the host holds a lock, or after ${formatDuration(condition.timeoutMs)}`
-    case 'where':
-      if (PEER_LABEL in condition.labels) return `only on ${peersInReason(...condition.labels[PEER_LABEL]!)}`
-      return `on peers with ${labelsText(condition.labels)}`
-    case 'signalled':
-      return `${formatPercent(condition.share / 1e6)} of the peers are ready to upgrade`
-    case 'custom':
-      return `when the code of ${condition.module} allows it`
     case 'unknown':
       return `a condition from a later release: ${condition.strategy}`
     case 'not':
       if (condition.of.kind === 'where' && !(PEER_LABEL in condition.of.labels))
-        return `on all peers except those with ${labelsText(condition.of.labels)}`
+        return `on all peers except those with ${formatLabels(condition.of.labels)}`
       return `not: ${text(condition.of)}`
     case 'any':
       return condition.of.map(text).join(separatorOf(condition.of))
@@ -193,11 +147,11 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'byClass':
       return text(branchOf(condition, classes)[1])
     default:
-      return stepsIn(condition, classes)
-        .map((step) => step.text)
-        .join(', then ')
+      return phrasesOf(condition).join(', then ')
   }
 }
+
+const phrasesOf = (condition: LeafCondition): string[] => [rulesOf(condition).describe(condition)].flat()
 
 function constraintText(constraint: RealConstraint): string {
   switch (constraint.kind) {

@@ -1,54 +1,24 @@
 /**
  * The data format of schedules: `{ when: condition, constraints: […] }` (SPEC S1). Authors build it with `dsl.ts`. Peers and
- * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`.
+ * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`. The conditions that contain no other condition
+ * are declared in `leaf-conditions.ts`.
  */
 import { z } from 'zod'
-import { nameSchema, pathSchema, versionSchema } from '../names.ts'
+import { nameSchema } from '../names.ts'
+import { MAX_CONDITION_DEPTH, MAX_CONDITIONS, MAX_CONSTRAINTS, MAX_DELAY_MS, MAX_PANELS, MILLION } from './bounds.ts'
+import { isLeaf, kindsWith, LEAF_SCHEMAS, type LeafCondition, rulesOf } from './leaf-conditions.ts'
 import { type Marker, markerSchemas } from './markers.ts'
-import { windowError } from './window.ts'
+import type { Filter } from './peer-sample.ts'
 
-/** The depth and the width of conditions are limited, so that a schedule is cheap to parse and to evaluate. */
-const MAX_CONDITION_DEPTH = 8
-const MAX_CONDITIONS = 64
-export const MAX_CONSTRAINTS = 8
-/** The maximum number of sets of other peers that one schedule may depend on. Each set takes up room in every peer's view. */
-export const MAX_PANELS = 16
-/** Fractions are stored as whole millionths, because canonical JSON allows only integers. */
-export const MILLION = 1_000_000
-/** The maximum delay, which is one year. */
-export const MAX_DELAY_MS = 366 * 24 * 3600 * 1000
-export const MAX_MINIMUM_CALLS = 1_000_000_000
+export { MAX_CONSTRAINTS, MAX_DELAY_MS, MAX_PANELS, MILLION } from './bounds.ts'
 
 export type Condition =
-  | { kind: 'immediately' }
-  | { kind: 'manual' }
-  | { kind: 'after'; delayMs: number }
-  | {
-      kind: 'canary'
-      share: { perMillion: number } | { count: number }
-      soakMs: number
-      success?: number
-      minimumCalls?: number
-    }
-  | { kind: 'never' }
-  | { kind: 'at'; timeMs: number }
-  | { kind: 'gradual'; overMs: number; shape: 'even' | 'growing' }
-  | { kind: 'window'; cron: string; timezone: string; durationMs: number }
-  | { kind: 'where'; labels: Record<string, string[]> }
-  | { kind: 'quiet'; loadBelow: number; forMs: number }
-  | { kind: 'lock'; timeoutMs: number }
+  | LeafCondition
   | { kind: 'not'; of: Condition }
   | { kind: 'any'; of: Condition[] }
   | { kind: 'all'; of: Condition[] }
   | { kind: 'sequence'; of: Condition[] }
-  | { kind: 'waves'; ends: number[]; everyMs: number; success: number; minimumCalls?: number }
-  | { kind: 'domains'; by: string; order: string[][]; everyMs: number; success: number; minimumCalls?: number }
-  | { kind: 'afterClass'; class: string; version: number; success: number }
-  | { kind: 'signalled'; of: ReadinessScope; share: number }
-  | { kind: 'random'; withinMs: number }
   | { kind: 'byClass'; classes: Record<string, Condition>; otherwise: Condition }
-  /** The module's path is relative to upgrade.ts when the author writes it, and relative to the bundle once it is packed. */
-  | { kind: 'custom'; module: string }
   | Unknown
 
 export type ConditionOf<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
@@ -61,9 +31,6 @@ export type Unknown = {
   /** If the kind is the marker `requires`, the features that this release lacks. */
   features?: string[]
 }
-
-/** Which peers are counted when readiness is checked: the peer's neighbours, the members of its group, or all peers that it knows. */
-export type ReadinessScope = 'neighbours' | 'group' | 'sample'
 
 /** A constraint that a peer evaluates (`constraints.ts`). */
 export type RealConstraint =
@@ -106,128 +73,6 @@ export interface RealSchedule {
   constraints: RealConstraint[]
 }
 
-const shareSchema = z.int().min(1).max(MILLION)
-const labelSchema = z.string().max(64)
-/**
- * The number of calls that the first peers must have served in total. Peers of earlier releases do not know this field, so they
- * do not upgrade if it is set.
- */
-const minimumCallsSchema = z.int().min(1).max(MAX_MINIMUM_CALLS).optional()
-
-const peerConditions = [
-  z.strictObject({
-    kind: z.literal('waves'),
-    /** The cumulative fraction of the fleet at which each wave ends, in millionths. */
-    ends: z
-      .array(shareSchema)
-      .min(1)
-      .max(MAX_PANELS + 1)
-      .refine(
-        (ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!),
-        'the fractions of the waves must be ascending'
-      )
-      .refine((ends) => ends.at(-1) === MILLION, 'the last fraction must be 1, which covers all peers'),
-    everyMs: z.int().min(0).max(MAX_DELAY_MS),
-    /** The fraction of each wave that must run the version, in millionths. */
-    success: shareSchema,
-    minimumCalls: minimumCallsSchema
-  }),
-  z.strictObject({
-    kind: z.literal('domains'),
-    by: labelSchema.min(1),
-    /** The domains in order. Each consists of one or more values of the label. */
-    order: z
-      .array(z.array(labelSchema.min(1)).min(1).max(MAX_CONDITIONS))
-      .min(1)
-      .max(MAX_PANELS)
-      .refine(
-        (order) => new Set(order.flat()).size === order.flat().length,
-        'each value may appear in only one domain, and only once'
-      ),
-    everyMs: z.int().min(0).max(MAX_DELAY_MS),
-    success: shareSchema,
-    minimumCalls: minimumCallsSchema
-  }),
-  z.strictObject({
-    kind: z.literal('afterClass'),
-    class: nameSchema,
-    version: versionSchema,
-    success: shareSchema
-  }),
-  z.strictObject({
-    kind: z.literal('signalled'),
-    of: z.enum(['neighbours', 'group', 'sample']),
-    share: shareSchema
-  })
-] as const
-
-const nodeConditions = [
-  z.strictObject({
-    kind: z.literal('quiet'),
-    /** The threshold in calls per second. */
-    loadBelow: z.int().min(1).max(1_000_000),
-    forMs: z.int().min(0).max(MAX_DELAY_MS)
-  }),
-  z.strictObject({ kind: z.literal('lock'), timeoutMs: z.int().min(1000).max(MAX_DELAY_MS) })
-] as const
-
-const leaf = [
-  ...peerConditions,
-  ...nodeConditions,
-  z.strictObject({ kind: z.literal('random'), withinMs: z.int().min(1).max(MAX_DELAY_MS) }),
-  z.strictObject({ kind: z.literal('immediately') }),
-  z.strictObject({
-    kind: z.literal('custom'),
-    module: z
-      .string()
-      .refine(
-        (module) => pathSchema.safeParse(module.replace(/^\.\/|^(\.\.\/)+/, '')).success,
-        'the module must be a path relative to upgrade.ts, like "./schedule.ts" or "../schedule.ts"'
-      )
-  }),
-  z.strictObject({ kind: z.literal('manual') }),
-  z.strictObject({ kind: z.literal('after'), delayMs: z.int().min(0).max(MAX_DELAY_MS) }),
-  z.strictObject({
-    kind: z.literal('canary'),
-    /** A fraction of the fleet, or a number of peers. The number is at most 64, because no more peers are judged. */
-    share: z.union([
-      z.strictObject({ perMillion: z.int().min(1).max(999_999) }),
-      z.strictObject({ count: z.int().min(1).max(64) })
-    ]),
-    soakMs: z.int().min(0).max(MAX_DELAY_MS),
-    /** The fraction of the canaries that must run the version, in millionths. By default, all of them must. */
-    success: shareSchema.optional(),
-    minimumCalls: minimumCallsSchema
-  }),
-  z.strictObject({ kind: z.literal('never') }),
-  z.strictObject({ kind: z.literal('at'), timeMs: z.int().min(0).max(8_640_000_000_000_000) }),
-  z.strictObject({
-    kind: z.literal('gradual'),
-    overMs: z.int().min(1).max(MAX_DELAY_MS),
-    shape: z.enum(['even', 'growing'])
-  }),
-  z
-    .strictObject({
-      kind: z.literal('window'),
-      cron: z.string().max(100),
-      timezone: z.string().max(64),
-      durationMs: z.int().min(1000).max(MAX_DELAY_MS)
-    })
-    .superRefine((window, context) => {
-      const message = windowError(window)
-      if (message !== undefined) context.addIssue({ code: 'custom', message })
-    }),
-  z.strictObject({
-    kind: z.literal('where'),
-    labels: z
-      .record(z.string().max(64), z.array(z.string().max(64)).min(1).max(MAX_CONDITIONS))
-      .refine(
-        (labels) => Object.keys(labels).length > 0 && Object.keys(labels).length <= 16,
-        'there must be 1 to 16 labels'
-      )
-  })
-] as const
-
 /** Builds the error message for an unknown kind. */
 const unknownKind = (what: string) => ({
   error: ({ input, options }: { input?: any; options?: unknown }): string | undefined =>
@@ -237,13 +82,13 @@ const unknownKind = (what: string) => ({
 })
 
 const conditionAt = (depth: number): z.ZodType<Condition> => {
-  if (depth === 0) return z.discriminatedUnion('kind', [...leaf], unknownKind('condition'))
+  if (depth === 0) return z.discriminatedUnion('kind', LEAF_SCHEMAS, unknownKind('condition'))
   const child = z.lazy(() => conditionAt(depth - 1))
   const children = z.array(child).min(1).max(MAX_CONDITIONS)
   return z.discriminatedUnion(
     'kind',
     [
-      ...leaf,
+      ...LEAF_SCHEMAS,
       z.strictObject({ kind: z.literal('not'), of: child }),
       z.strictObject({ kind: z.literal('any'), of: children }),
       z.strictObject({ kind: z.literal('all'), of: children }),
@@ -337,12 +182,6 @@ export function* conditionsOf(condition: Condition, classes?: readonly string[])
   for (const part of childrenOf(condition, classes)) yield* conditionsOf(part, classes)
 }
 
-/** Selects the members of a panel: by a range of places in millionths, by the values of a label, or by a hosted class. */
-export type Filter =
-  | { by: 'place'; from: number; to: number }
-  | { by: 'label'; label: string; values: readonly string[] }
-  | { by: 'class'; class: string; version: number }
-
 /** Returns the panels that a condition depends on, without duplicates. */
 export function panelsOf(condition: Condition, classes?: readonly string[]): Filter[] {
   const found = new Map<string, Filter>()
@@ -353,26 +192,10 @@ export function panelsOf(condition: Condition, classes?: readonly string[]): Fil
 
 export const filterKey = (filter: Filter): string => JSON.stringify(filter)
 
-const LOWEST: Filter = { by: 'place', from: 0, to: MILLION }
-
-/** Returns the panels of one condition, without those of its children. The last wave has no panel, because no peer waits for it. */
+/** Returns the panels of one condition, without those of its children. */
 export function filtersOf(condition: Condition): Filter[] {
-  switch (condition.kind) {
-    case 'canary':
-      return [LOWEST]
-    case 'waves':
-      // The first wave takes the known peers with the lowest places, however high those places are, so that it always has at
-      // least one member.
-      return condition.ends
-        .slice(0, -1)
-        .map((to, at) => (at === 0 ? LOWEST : { by: 'place', from: condition.ends[at - 1]!, to }))
-    case 'domains':
-      return condition.order.map((values) => ({ by: 'label', label: condition.by, values }))
-    case 'afterClass':
-      return [{ by: 'class', class: condition.class, version: condition.version }]
-    default:
-      return []
-  }
+  if (!isLeaf(condition)) return []
+  return rulesOf(condition).filters?.(condition) ?? []
 }
 
 /** A first wave consists of all peers with a place below `perMillion`, and at least the `count` peers with the lowest places. */
@@ -399,12 +222,14 @@ export function combinedCondition({ when, constraints }: Schedule): Condition {
   return { kind: 'all', of: [when, ...constraints.flatMap((one) => (one.kind === 'notWhile' ? [one.condition] : []))] }
 }
 
+const COUNTING: ReadonlySet<Condition['kind']> = new Set(kindsWith('countsReadyPeers'))
+
 /** Whether a condition depends on other peers, in which case a failure on one peer may stop the rollout by design. */
 export function dependsOnPeers(condition: Condition): boolean {
-  return [...conditionsOf(condition)].some((one) => one.kind === 'signalled' || filtersOf(one).length > 0)
+  return [...conditionsOf(condition)].some((one) => COUNTING.has(one.kind) || filtersOf(one).length > 0)
 }
 
-const TIMES: ReadonlySet<Condition['kind']> = new Set(['after', 'gradual', 'random', 'sequence', 'all'])
+const TIMES: ReadonlySet<Condition['kind']> = new Set([...kindsWith('isTimer'), 'sequence', 'all'])
 
 /**
  * Whether there are two alternatives and the second is only a timer, as in `deadline`. In that case, the peer is waiting for

@@ -2,12 +2,15 @@
  * Restarts the timers that spread a roll-out over time (SPEC L42). While all hosts wait for `migrateOnce`, the deadline for the
  * canaries would otherwise pass, and all hosts would then start the release together.
  */
+import { kindsWith } from './leaf-conditions.ts'
 import { type Condition, childrenOf, hasDeadline } from './schedule.ts'
 import type { Progress } from './verdict.ts'
 
-/** Returns the keys under which `conditions.ts` stores those timers. */
+const SPREADING: ReadonlySet<Condition['kind']> = new Set(kindsWith('spreadsPeers'))
+
+/** Returns the keys under which those timers are stored in the progress. */
 function listPaths(condition: Condition, path: string): string[] {
-  if (condition.kind === 'gradual' || condition.kind === 'random') return [path]
+  if (SPREADING.has(condition.kind)) return [path]
   if (condition.kind === 'byClass') {
     const branches = Object.entries({ ...condition.classes, '': condition.otherwise })
     return branches.flatMap(([name, branch]) => listPaths(branch, `${path}/${name}`))

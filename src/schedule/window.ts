@@ -77,3 +77,9 @@ export function windowAt(window: DailyWindow, nowMs: number): { isOpen: boolean;
   const endMs = runs.lastMs + window.durationMs
   return endMs > nowMs ? { isOpen: true, untilMs: endMs } : { isOpen: false, untilMs: runs.nextMs }
 }
+
+/** Returns the milliseconds until a window opens or, if it is open, until it closes. */
+export function untilItTurns(window: Parameters<typeof windowAt>[0], now: number): number {
+  const { untilMs } = windowAt(window, now)
+  return untilMs === Number.POSITIVE_INFINITY ? 0 : untilMs - now
+}

@@ -4,8 +4,9 @@
  */
 
 import { setAsNewest } from '../../caches.ts'
+import type { Filter, ReadinessScope } from '../../schedule/peer-sample.ts'
 import { type Candidate, MAX_JUDGED, type Panel, type PeerSample } from '../../schedule/peer-sample.ts'
-import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../schedule/schedule.ts'
+import { filterKey, MAX_PANELS } from '../../schedule/schedule.ts'
 import { isMeantFor } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'

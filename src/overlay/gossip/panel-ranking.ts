@@ -1,6 +1,6 @@
 /** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7). */
-import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
-import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
+import type { Candidate, Filter, VersionState } from '../../schedule/peer-sample.ts'
+import { type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
 import { isMeantFor } from '../../schedule/selected-peers.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { ClassUpgrade, Entry } from '../../upgrade/manifest.ts'

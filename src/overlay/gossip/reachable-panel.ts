@@ -4,8 +4,7 @@
  * can end at any time, but they all see who has begun. The hosts that have begun therefore come first, which keeps a returning host
  * from displacing its replacement.
  */
-import type { Candidate } from '../../schedule/peer-sample.ts'
-import type { Filter } from '../../schedule/schedule.ts'
+import type { Candidate, Filter } from '../../schedule/peer-sample.ts'
 import { appliesTo } from '../../statements/pause-scope.ts'
 import { hasIndependentHosts } from '../../upgrade/application/independent-hosts.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'

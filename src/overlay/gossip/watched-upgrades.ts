@@ -6,11 +6,11 @@
 
 import { memoize } from '../../caches.ts'
 import { shortHash } from '../../names.ts'
+import type { Filter } from '../../schedule/peer-sample.ts'
 import {
   type Condition,
   combinedCondition,
   conditionsOf,
-  type Filter,
   type FirstWave,
   firstWaveIn,
   panelsOf

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { evaluate, type Facts } from '../../../src/schedule/conditions.ts'
+import { evaluate } from '../../../src/schedule/conditions.ts'
 import {
   after,
   all,
@@ -18,6 +18,7 @@ import {
   where,
   window
 } from '../../../src/schedule/dsl.ts'
+import type { Facts } from '../../../src/schedule/facts.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { type Condition, conditionSchema, constraintSchema } from '../../../src/schedule/schedule.ts'
 import type { Progress } from '../../../src/schedule/verdict.ts'

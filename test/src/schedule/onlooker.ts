@@ -1,7 +1,9 @@
 /** Test fixture for schedules that depend on other peers, whose states the test sets. */
-import { evaluate, type Facts } from '../../../src/schedule/conditions.ts'
+import { evaluate } from '../../../src/schedule/conditions.ts'
+import type { Facts } from '../../../src/schedule/facts.ts'
+import type { Filter } from '../../../src/schedule/peer-sample.ts'
 import { type Candidate, type PeerSample, SETTLE_MS, type VersionState } from '../../../src/schedule/peer-sample.ts'
-import { type Condition, type Filter, MILLION } from '../../../src/schedule/schedule.ts'
+import { type Condition, MILLION } from '../../../src/schedule/schedule.ts'
 import type { Progress, Verdict } from '../../../src/schedule/verdict.ts'
 
 type Seen = Candidate & { labels?: Record<string, string>; class?: string }

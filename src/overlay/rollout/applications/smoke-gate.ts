@@ -1,6 +1,6 @@
 /** Keeps a release on its first hosts until they have passed its smoke test (SPEC L53). */
 import { peersInReason } from '../../../format.ts'
-import type { Facts } from '../../../schedule/conditions.ts'
+import type { Facts } from '../../../schedule/facts.ts'
 import { gatesOf } from '../../../schedule/gates.ts'
 import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { Delay } from '../../../schedule/verdict.ts'

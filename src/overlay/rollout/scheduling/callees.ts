@@ -2,7 +2,7 @@
  * Makes callees upgrade before their callers (SPEC S49). If a new version calls a version of another class, an object does not
  * upgrade to it until some peer serves the called version. Otherwise the new version would run, but its calls would fail.
  */
-import type { Facts } from '../../../schedule/conditions.ts'
+import type { Facts } from '../../../schedule/facts.ts'
 import { combinedCondition, conditionsOf } from '../../../schedule/schedule.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import type { ClassUpgrade, Entry } from '../../../upgrade/manifest.ts'

@@ -1,12 +1,7 @@
 /** Decides when one custom scheduling function runs, and for how long its answer holds (SPEC S60, S61). */
 import type { ScheduleAnswer } from '../../../schedule/custom-api.ts'
-import {
-  type CustomAnswer,
-  LOAD_SECONDS,
-  MIN_INTERVAL_MS,
-  readAnswer,
-  type UnmeasuredFacts
-} from '../../../schedule/custom-condition.ts'
+import { LOAD_SECONDS, MIN_INTERVAL_MS, readAnswer, type UnmeasuredFacts } from '../../../schedule/custom-condition.ts'
+import type { CustomAnswer } from '../../../schedule/facts.ts'
 import { earlier } from '../../../schedule/verdict.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { CustomFacts, OtherPeers } from './custom-facts.ts'

@@ -1,7 +1,8 @@
 /** Runs the custom scheduling functions of a peer, one run at a time. `custom-question.ts` decides when each of them is due. */
 
 import { setBounded } from '../../../caches.ts'
-import type { CustomAnswer, UnmeasuredFacts } from '../../../schedule/custom-condition.ts'
+import type { UnmeasuredFacts } from '../../../schedule/custom-condition.ts'
+import type { CustomAnswer } from '../../../schedule/facts.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import type { BundleTransfer } from '../../bundles/transfer.ts'

@@ -1,5 +1,6 @@
 /** Decides whether a schedule gives a version only to other peers, whatever else the schedule waits for (SPEC S49, S66, P8). */
-import { evaluate, type Facts } from '../../../schedule/conditions.ts'
+import { evaluate } from '../../../schedule/conditions.ts'
+import type { Facts } from '../../../schedule/facts.ts'
 import { branchOf, type Condition, type Schedule } from '../../../schedule/schedule.ts'
 import { placesIn } from '../../../schedule/selected-peers.ts'
 import type { Reason } from '../../../schedule/verdict.ts'

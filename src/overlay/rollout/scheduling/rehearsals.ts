@@ -13,7 +13,7 @@
  */
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import { firstWave } from '../../../schedule/canaries-and-waves.ts'
-import type { Facts } from '../../../schedule/conditions.ts'
+import type { Facts } from '../../../schedule/facts.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'

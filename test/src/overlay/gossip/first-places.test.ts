@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { rearrange } from '../../../../src/overlay/gossip/places.ts'
 import { arrangePanel, type Hold } from '../../../../src/overlay/gossip/reachable-panel.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
-import type { Candidate, VersionState } from '../../../../src/schedule/peer-sample.ts'
-import { type Filter, MILLION } from '../../../../src/schedule/schedule.ts'
+import type { Candidate, Filter, VersionState } from '../../../../src/schedule/peer-sample.ts'
+import { MILLION } from '../../../../src/schedule/schedule.ts'
 
 describe('the places of a release that names hosts', () => {
   const listPlaces = (peers: string[], among: number): number[] => [

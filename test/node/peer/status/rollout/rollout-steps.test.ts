@@ -19,8 +19,8 @@ import {
   waves,
   window
 } from '../../../../../src/schedule/dsl.ts'
-import type { Candidate, VersionState } from '../../../../../src/schedule/peer-sample.ts'
-import type { Filter, Schedule } from '../../../../../src/schedule/schedule.ts'
+import type { Candidate, Filter, VersionState } from '../../../../../src/schedule/peer-sample.ts'
+import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import { formatStep, stepsOf } from '../../../../../src/schedule/schedule-steps.ts'
 
 const textsOf = (when: Schedule['when'], constraints: Schedule['constraints'] = []): string[] =>
