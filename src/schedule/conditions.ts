@@ -8,7 +8,7 @@ import { listCustomModules } from './custom-condition.ts'
 import { formatTime } from './duration.ts'
 import type { Facts } from './facts.ts'
 import { describeUnknown } from './forward-compatibility.ts'
-import { rulesOf } from './leaf-conditions.ts'
+import { evaluateLeaf } from './leaf-conditions.ts'
 import { branchOf, type Condition, hasDeadline } from './schedule.ts'
 import { selectsPeer } from './selected-peers.ts'
 import {
@@ -50,7 +50,7 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
     case 'sequence':
       return evaluateSequence(condition.of, evaluation, facts)
     default:
-      return rulesOf(condition).evaluate(condition, evaluation, facts)
+      return evaluateLeaf(condition, evaluation, facts)
   }
 }
 

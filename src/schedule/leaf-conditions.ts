@@ -1,9 +1,10 @@
 /**
  * Declares each condition that contains no other condition: its data, validation, traits, evaluation and description.
  *
- * To add one, give it a line in `LeafCondition` and a row in `LEAF_CONDITIONS`. The compiler then asks for its row in
- * `src/wait-kinds.ts`, which is separate because the dashboard must not load the schema library. Authors need a function in
- * `dsl.ts`, which `src/index.ts` exports. Scenario files and service files accept that function without further changes.
+ * To add one, give it a line in `LeafCondition`. The compiler then asks for its row in `LEAF_CONDITIONS` and its case in
+ * `evaluateLeaf`. It also needs a row in `src/wait-kinds.ts`, which is separate because the dashboard must not load the schema
+ * library. Authors need a function in `dsl.ts`, which `src/index.ts` exports. Scenario files and service files accept that
+ * function without further changes.
  */
 import { z } from 'zod'
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
@@ -19,10 +20,20 @@ import {
 } from './canaries-and-waves.ts'
 import { sayUnsettled } from './cohort-wait.ts'
 import { formatDuration, formatTime } from './duration.ts'
-import type { Facts } from './facts.ts'
+import type { CustomAnswer, Facts } from './facts.ts'
 import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
-import { type Filter, type ReadinessScope, SETTLE_MS } from './peer-sample.ts'
-import { countTime, type Evaluation, proceed, type Reason, type Verdict, wait, withFacts, without } from './verdict.ts'
+import { type Filter, type PeerSample, type ReadinessScope, SETTLE_MS } from './peer-sample.ts'
+import {
+  countTime,
+  type Evaluation,
+  type Progress,
+  proceed,
+  type Reason,
+  type Verdict,
+  wait,
+  withFacts,
+  without
+} from './verdict.ts'
 import { untilItTurns, windowAt, windowError } from './window.ts'
 
 export type LeafCondition =
@@ -64,7 +75,6 @@ interface Rules<Leaf extends LeafCondition> {
   readonly traits: readonly Trait[]
   /** Returns the panels of other peers that the condition waits for. By default, it has none. */
   readonly filters?: (condition: Leaf) => Filter[]
-  readonly evaluate: (condition: Leaf, evaluation: Evaluation, facts: Facts) => Verdict
   /** Describes the condition in the steps of a schedule. A condition with several panels returns a phrase for each panel. */
   readonly describe: (condition: Leaf) => string | string[]
   /** Estimates the time until the last peer may start if nothing fails. It returns Infinity if that requires an operator. */
@@ -101,8 +111,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
     }),
     traits: ['setsPace'],
     filters: cohortFilters,
-    evaluate: (condition, evaluation, facts) =>
-      unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts),
     describe: ({ ends }) =>
       ends
         .slice(0, -1)
@@ -128,8 +136,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
     }),
     traits: ['setsPace'],
     filters: cohortFilters,
-    evaluate: (condition, evaluation, facts) =>
-      unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts),
     describe: ({ by, order }) => order.map((values) => `peers with ${by}=${values.join('|')}`),
     expectedMs: ({ everyMs, order }) => SETTLE_MS + everyMs * order.length
   },
@@ -142,10 +148,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
     }),
     traits: [],
     filters: cohortFilters,
-    evaluate: (condition, evaluation, facts) => {
-      if (facts.isRemoved?.(condition.class) === true) return { go: true, progress: evaluation.progress }
-      return evaluateAfterClass(condition, evaluation, facts.others())
-    },
     describe: (condition) => `peers of ${condition.class}, once they run version ${condition.version}`,
     expectedMs: () => 0
   },
@@ -156,7 +158,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
       share: shareSchema
     }),
     traits: ['setsPace', 'countsReadyPeers'],
-    evaluate: evaluateSignalled,
     describe: ({ share }) => `${formatPercent(share / MILLION)} of the peers are ready to upgrade`,
     expectedMs: () => 0
   },
@@ -168,7 +169,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
       forMs: z.int().min(0).max(MAX_DELAY_MS)
     }),
     traits: ['setsPace', 'isOpenEnded'],
-    evaluate: evaluateQuiet,
     describe: ({ loadBelow, forMs }) =>
       `when a peer has had fewer than ${loadBelow} calls per second for ${formatDuration(forMs)}`,
     expectedMs: ({ forMs }) => forMs
@@ -176,21 +176,18 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
   lock: {
     schema: z.strictObject({ kind: z.literal('lock'), timeoutMs: z.int().min(1000).max(MAX_DELAY_MS) }),
     traits: ['isOpenEnded'],
-    evaluate: evaluateLock,
     describe: ({ timeoutMs }) => `while no program on the host holds a lock, or after ${formatDuration(timeoutMs)}`,
     expectedMs: () => 0
   },
   random: {
     schema: z.strictObject({ kind: z.literal('random'), withinMs: z.int().min(1).max(MAX_DELAY_MS) }),
     traits: ['setsPace', 'isTimer', 'spreadsPeers'],
-    evaluate: evaluateRandom,
     describe: ({ withinMs }) => `each peer at a random time within ${formatDuration(withinMs)}`,
     expectedMs: ({ withinMs }) => withinMs
   },
   immediately: {
     schema: z.strictObject({ kind: z.literal('immediately') }),
     traits: [],
-    evaluate: (_, { progress }) => ({ go: true, progress }),
     describe: () => 'at once',
     expectedMs: () => 0
   },
@@ -205,23 +202,18 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
         )
     }),
     traits: ['isOpenEnded'],
-    evaluate: evaluateCustom,
     describe: ({ module }) => `when the code of ${module} allows it`,
     expectedMs: () => 0
   },
   manual: {
     schema: z.strictObject({ kind: z.literal('manual') }),
     traits: ['isOpenEnded'],
-    evaluate: (_, { progress }, { approved }) =>
-      approved ? { go: true, progress } : wait('manual', progress, 'waits for an approval'),
     describe: () => 'an operator approves it',
     expectedMs: () => Number.POSITIVE_INFINITY
   },
   after: {
     schema: z.strictObject({ kind: z.literal('after'), delayMs: z.int().min(0).max(MAX_DELAY_MS) }),
     traits: ['setsPace', 'isTimer'],
-    evaluate: ({ delayMs }, evaluation) =>
-      evaluateDelay('after', delayMs, evaluation, `${formatDuration(delayMs)} in all`),
     describe: ({ delayMs }) => `${formatDuration(delayMs)} have passed`,
     expectedMs: ({ delayMs }) => delayMs
   },
@@ -240,8 +232,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
     }),
     traits: ['setsPace'],
     filters: cohortFilters,
-    evaluate: (condition, evaluation, facts) =>
-      unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts),
     describe: ({ share }) =>
       'count' in share
         ? `canaries: ${formatCount(share.count, 'peer')}`
@@ -251,14 +241,12 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
   never: {
     schema: z.strictObject({ kind: z.literal('never') }),
     traits: [],
-    evaluate: (_, { progress }) => wait('never', progress, 'this node never upgrades by this schedule'),
     describe: () => 'never',
     expectedMs: () => Number.POSITIVE_INFINITY
   },
   at: {
     schema: z.strictObject({ kind: z.literal('at'), timeMs: z.int().min(0).max(8_640_000_000_000_000) }),
     traits: ['readsClock'],
-    evaluate: evaluateByClock,
     describe: ({ timeMs }) => `from ${new Date(timeMs).toISOString().replace(/\.000Z$/, 'Z')} on`,
     expectedMs: ({ timeMs }, now) => Math.max(0, timeMs - now)
   },
@@ -269,7 +257,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
       shape: z.enum(['even', 'growing'])
     }),
     traits: ['setsPace', 'isTimer', 'spreadsPeers'],
-    evaluate: evaluateGradual,
     describe: ({ overMs }) => `one peer after another over ${formatDuration(overMs)}`,
     expectedMs: ({ overMs }) => overMs
   },
@@ -286,7 +273,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
         if (message !== undefined) context.addIssue({ code: 'custom', message })
       }),
     traits: ['readsClock'],
-    evaluate: evaluateByClock,
     describe: ({ cron, timezone, durationMs }) => `in a window: ${cron} ${timezone}, for ${formatDuration(durationMs)}`,
     expectedMs: (window, now) => (windowAt(window, now).isOpen ? 0 : untilItTurns(window, now))
   },
@@ -301,7 +287,6 @@ const LEAF_CONDITIONS: { readonly [Kind in LeafKind]: Rules<LeafOf<Kind>> } = {
         )
     }),
     traits: [],
-    evaluate: evaluateWhere,
     describe: ({ labels }) =>
       PEER_LABEL in labels
         ? `only on ${peersInReason(...labels[PEER_LABEL]!)}`
@@ -333,13 +318,53 @@ export const formatLabels = (labels: Readonly<Record<string, string[]>>): string
     .map(([label, values]) => `${label}=${values.join('|')}`)
     .join(', ')
 
+/** The simulator evaluates conditions very often, and a switch is faster than a call through a row of the table. */
+export function evaluateLeaf(condition: LeafCondition, evaluation: Evaluation, facts: Facts): Verdict {
+  const { progress } = evaluation
+  switch (condition.kind) {
+    case 'immediately':
+      return { go: true, progress }
+    case 'never':
+      return wait('never', progress, 'this node never upgrades by this schedule')
+    case 'manual':
+      return facts.approved ? { go: true, progress } : wait('manual', progress, 'waits for an approval')
+    case 'where':
+      return evaluateWhere(condition.labels, progress, facts)
+    case 'after':
+      return evaluateDelay('after', condition.delayMs, evaluation, `${formatDuration(condition.delayMs)} in all`)
+    case 'gradual':
+      return evaluateGradual(condition, evaluation, facts)
+    case 'random':
+      return evaluateRandom(condition, evaluation, facts)
+    case 'at':
+    case 'window':
+      return evaluateByClock(condition, progress, facts)
+    case 'quiet':
+      return evaluateQuiet(condition, evaluation, facts)
+    case 'lock':
+      return evaluateLock(condition, evaluation, facts)
+    case 'canary':
+    case 'waves':
+      return unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts)
+    case 'domains':
+      return unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts)
+    case 'afterClass':
+      if (facts.isRemoved?.(condition.class) === true) return { go: true, progress: evaluation.progress }
+      return evaluateAfterClass(condition, evaluation, facts.others())
+    case 'signalled':
+      return evaluateSignalled(condition, evaluation, facts.others())
+    case 'custom':
+      return evaluateCustom(condition, progress, facts.customAnswer(condition.module))
+  }
+}
+
 /** A peer does not wait for a peer that is waiting for it (SPEC X5). */
 const unlessBlocking = (verdict: Verdict, { isBlocking }: Facts): Verdict =>
   !verdict.go && isBlocking !== undefined && verdict.reason.peers?.length && verdict.reason.peers.every(isBlocking)
     ? proceed(verdict.progress, undefined)
     : verdict
 
-function evaluateWhere({ labels: wanted }: LeafOf<'where'>, { progress }: Evaluation, facts: Facts): Verdict {
+function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, facts: Facts): Verdict {
   const labels = withPeerLabel(facts)
   const mismatch = Object.entries(wanted).find(([label, values]) => !values.includes(labels[label] ?? ''))
   if (mismatch === undefined) return { go: true, progress }
@@ -381,11 +406,7 @@ function evaluateRandom({ withinMs }: LeafOf<'random'>, evaluation: Evaluation, 
 }
 
 /** While the clock may be wrong, it is unknown whether the scheduled time has arrived. */
-function evaluateByClock(
-  condition: LeafOf<'at' | 'window'>,
-  { progress }: Evaluation,
-  { now, clockError }: Facts
-): Verdict {
+function evaluateByClock(condition: LeafOf<'at' | 'window'>, progress: Progress, { now, clockError }: Facts): Verdict {
   const error = clockError()
   if (error !== undefined) return { ...wait('clock', progress, `${error}; correct the clock`), unsure: true }
   if (condition.kind === 'at') {
@@ -456,9 +477,8 @@ const SCOPES: Readonly<Record<ReadinessScope, string>> = {
 function evaluateSignalled(
   { kind, of, share }: LeafOf<'signalled'>,
   { path, progress }: Evaluation,
-  facts: Facts
+  peers: PeerSample
 ): Verdict {
-  const peers = facts.others()
   if (progress[path] === 1) return { go: true, progress }
   const { known, ready, settledMs } = peers.countReady(of)
   if (known === 0) {
@@ -475,8 +495,7 @@ function evaluateSignalled(
 }
 
 /** After a failure it is unknown whether the condition holds, so an enclosing `not` waits too. */
-function evaluateCustom({ module }: LeafOf<'custom'>, { progress }: Evaluation, facts: Facts): Verdict {
-  const last = facts.customAnswer(module)
+function evaluateCustom({ module }: LeafOf<'custom'>, progress: Progress, last: CustomAnswer): Verdict {
   switch (last.known) {
     case 'asked':
       return { ...wait('custom', progress, `${module} has not returned a result yet`), unsure: true }
