@@ -1,21 +1,15 @@
-/**
- * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
- * action and its commands, and never by its words. It tries each option before it repeats one, and forces something last.
- */
+/** Follows the remedies in a status on real peers, as an operator would who knows what has happened to the hosts. */
 import { globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { Status } from '../../../node/peer/status/report/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
+import { isHostFlag, RemedyChooser } from '../swarm/remedy-chooser.ts'
 import { isCorrection } from './author.ts'
 import { configurationOf, type Host, isUp } from './hosts.ts'
 import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
 import type { Site } from './site.ts'
 
-/** A checkout of an earlier release advises `--node`. */
-const isHostFlag = (word: string): boolean => word === '--host' || word === '--node'
-
-const MAX_TRIES = 2
 /** A forced stop is exempt from law 2 only while its command runs, so the command must not give up before the stop. */
 const FORCED_LIMIT = ['--for', '1m']
 /** These commands change nothing. */
@@ -23,7 +17,8 @@ const PASSIVE = new Set(['logs', 'explain', 'findings', 'status', 'wait', 'histo
 
 export class RemedyFollower {
   readonly #site: Site
-  readonly #tries = new Map<string, number>()
+  /** A peer that is down may be the cause of all other problems. */
+  readonly #chooser = new RemedyChooser('unreachable')
 
   constructor(site: Site) {
     this.#site = site
@@ -31,24 +26,9 @@ export class RemedyFollower {
 
   /** Follows one option. Returns false if none is left. */
   async followOne(problems: readonly DescribedProblem[], status: Status): Promise<boolean> {
-    const triesOf = (key: string): number => this.#tries.get(key) ?? 0
-    const choices = problems.flatMap((problem) =>
-      (problem.remedy ?? []).flatMap((option) => {
-        const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
-        // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.some(isHostFlag))
-        const sort = `${problem.kind} ${option.action} ${isForOneMember}`
-        // A peer that is down may be the cause of all other problems.
-        const rank = problem.kind === 'unreachable' ? -1 : triesOf(sort) + (option.action === 'force' ? 0.5 : 0)
-        return triesOf(key) < MAX_TRIES && this.#applies(problem, option)
-          ? [{ problem, option, keys: [key, sort], rank }]
-          : []
-      })
-    )
-    const [choice] = choices.sort((a, b) => a.rank - b.rank)
+    const choice = this.#chooser.choose(problems, (problem, option) => this.#applies(problem, option))
     if (choice === undefined) return false
-    const { problem, option, keys } = choice
-    for (const key of keys) this.#tries.set(key, triesOf(key) + 1)
+    const { problem, option } = choice
     this.#site.trace.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
     if (isCorrection(option)) await this.#site.correctRelease(...NO_WAIT)
     else for (const step of option.steps) if (!(await this.#take(problem, step, status))) break

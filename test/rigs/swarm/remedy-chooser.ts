@@ -1,6 +1,6 @@
 /**
- * Chooses which remedy of a status the operator follows next. It chooses an option by its action, and never by its words. It tries
- * each option before it repeats one, and forces something only as a last resort.
+ * Chooses which remedy of a status the operator follows next, in the simulator and on real peers. It chooses an option by its action,
+ * and never by its words. It tries each option before it repeats one, and forces something only as a last resort.
  */
 import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { RemedyOption } from '../../../src/remedy.ts'
@@ -9,7 +9,10 @@ const MAX_TRIES = 2
 /** These commands change nothing in the fleet. */
 export const PASSIVE: ReadonlySet<string> = new Set(['init', 'logs', 'explain', 'findings', 'status', 'wait'])
 
-function isUseful({ action, steps }: RemedyOption): boolean {
+/** A checkout of an earlier release advises `--node`. */
+export const isHostFlag = (word: string): boolean => word === '--host' || word === '--node'
+
+export function isUsefulInSimulator({ action, steps }: RemedyOption): boolean {
   // No version loses data on purpose.
   if (action === 'accept') return false
   // The simulated hosts have neither ssh nor backups.
@@ -20,6 +23,12 @@ function isUseful({ action, steps }: RemedyOption): boolean {
 
 export class RemedyChooser {
   readonly #tries = new Map<string, number>()
+  readonly #urgentKind: string | undefined
+
+  /** @param urgentKind the kind of problem whose options come before all others */
+  constructor(urgentKind?: string) {
+    this.#urgentKind = urgentKind
+  }
 
   /** Returns undefined if no option is left. */
   choose(
@@ -27,13 +36,14 @@ export class RemedyChooser {
     applies: (problem: DescribedProblem, option: RemedyOption) => boolean
   ): { problem: DescribedProblem; option: RemedyOption } | undefined {
     const choices = problems.flatMap((problem) =>
-      problem.remedy!.filter(isUseful).flatMap((option) => {
+      (problem.remedy ?? []).flatMap((option) => {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         const tries = this.#tries.get(key) ?? 0
         // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--host'))
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.some(isHostFlag))
         const sort = `${problem.kind} ${option.action} ${isForOneMember}`
-        const rank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
+        const usualRank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
+        const rank = problem.kind === this.#urgentKind ? -1 : usualRank
         return tries < MAX_TRIES && applies(problem, option) ? [{ problem, option, keys: [key, sort], rank }] : []
       })
     )

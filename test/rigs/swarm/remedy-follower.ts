@@ -3,7 +3,7 @@ import type { DescribedProblem } from '../../../node/peer/status/problems/proble
 import { indexOfPeer } from '../../../sim/names.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import type { Commands } from './commands.ts'
-import { PASSIVE, RemedyChooser } from './remedy-chooser.ts'
+import { isUsefulInSimulator, PASSIVE, RemedyChooser } from './remedy-chooser.ts'
 import { SIDE_OBJECT } from './side-service.ts'
 import type { Site } from './site.ts'
 
@@ -25,7 +25,10 @@ export class RemedyFollower {
 
   /** Follows one option. Returns false if none is left. */
   followOne(problems: readonly DescribedProblem[]): boolean {
-    const choice = this.#chooser.choose(problems, (problem, option) => this.#applies(problem, option))
+    const choice = this.#chooser.choose(
+      problems,
+      (problem, option) => isUsefulInSimulator(option) && this.#applies(problem, option)
+    )
     if (choice === undefined) return false
     const { problem, option } = choice
     this.followed += 1

@@ -7,7 +7,7 @@ import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { indexOfPeer, objectOfClass } from '../../../../sim/names.ts'
 import type { ApplicationEpisode } from '../../../../sim/swarm/application-episode.ts'
 import type { RemedyOption } from '../../../../src/remedy.ts'
-import { PASSIVE, RemedyChooser } from '../remedy-chooser.ts'
+import { isUsefulInSimulator, PASSIVE, RemedyChooser } from '../remedy-chooser.ts'
 import { OBJECT, SIDE_OBJECT, WINDOW_EVERY_MINUTES } from './chronicle.ts'
 import type { ApplicationCommands } from './commands.ts'
 import { followRemedy } from './correction-law.ts'
@@ -91,7 +91,10 @@ export class Recovery {
     if (this.#followed >= MAX_REMEDIES) return
     // A correction cures almost everything, so an operator who always took the first option would never try the others.
     const shuffled = problems.map((one) => ({ ...one, remedy: site.random.shuffle([...one.remedy!]) }))
-    const choice = this.#chooser.choose(site.random.shuffle(shuffled), (_, option) => this.#applies(option))
+    const choice = this.#chooser.choose(
+      site.random.shuffle(shuffled),
+      (_, option) => isUsefulInSimulator(option) && this.#applies(option)
+    )
     if (choice === undefined) return
     this.#followed += 1
     site.journal.meet('remedies: the operator follows a remedy')
