@@ -1,131 +1,63 @@
-/**
- * Shrinks a failing scenario for as long as it still violates the same rule. It applies delta debugging to the
- * groups, faults and actions, and then tries a list of simplifications. Each attempt is a full run, so the number of attempts
- * is limited.
- */
+/** The simplifications with which `shrinker.ts` shrinks a failing scenario or episode of the simulator. */
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
 import { type Action, type Scenario, schedulesOf } from '../scenario.ts'
 import type { ApplicationEpisode } from './application-episode.ts'
 import type { Episode } from './episode.ts'
+import type { Simplify } from './shrinker.ts'
 
-export interface Shrunk {
-  scenario: Scenario
-  /** The number of scenarios that were run. */
-  runs: number
+/** Removes groups, faults and actions from a scenario, and resets its other parts. */
+export const simplifyScenario: Simplify<Scenario> = async (shrinker) => {
+  const { peers, groupSize } = shrinker.best
+  for (let group = Math.ceil(peers / Math.max(1, groupSize)) - 1; group >= 0; group--)
+    await shrinker.attempt(withoutGroup(shrinker.best, group) ?? {})
+  await shrinker.dropRanges(
+    ({ faults }) => faults,
+    ({ faults }, from, size) => ({
+      faults: faults.filter((fault, index) => index < from || index >= from + size || !isRemovable(fault))
+    })
+  )
+  // The first action installs version 1, so it is always kept.
+  await shrinker.dropRanges(({ actions }) => actions, withoutActions, 1)
+  for (const simpler of SIMPLER) await shrinker.attempt(simpler(shrinker.best))
 }
 
-/** @param breaks returns whether a scenario violates the rule; it is called at most `runs` times */
-export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boolean, runs: number): Shrunk {
-  let best = failing
-  let asked = 0
-  const takes = (candidate: Scenario): boolean => {
-    if (asked >= runs) return false
-    asked += 1
-    if (!breaks(candidate)) return false
-    best = candidate
-    return true
-  }
-  const dropFaults: Drop = (isInRange) => {
-    const faults = best.faults.filter((fault, index) => !isInRange(index) || !isRemovable(fault))
-    return faults.length < best.faults.length && takes({ ...best, faults })
-  }
-  const dropActions: Drop = (isInRange) => {
-    const kept = best.actions.filter((_, index) => !isInRange(index))
-    const candidate = withActions(best, kept)
-    return candidate.actions.length < best.actions.length && takes(candidate)
-  }
-  for (let before = ''; before !== JSON.stringify(best) && asked < runs; ) {
-    before = JSON.stringify(best)
-    dropGroups(() => best, takes)
-    dropRanges(0, () => best.faults.length, dropFaults)
-    // The first action installs version 1, so it is always kept.
-    dropRanges(1, () => best.actions.length, dropActions)
-    for (const simpler of SIMPLER) {
-      const candidate = simpler(best)
-      if (JSON.stringify(candidate) !== JSON.stringify(best)) takes(candidate)
-    }
-  }
-  return { scenario: best, runs: asked }
+function withoutActions(scenario: Scenario, from: number, size: number): Scenario {
+  const candidate = withActions(scenario, scenario.actions.toSpliced(from, size))
+  return candidate.actions.length < scenario.actions.length ? candidate : scenario
 }
 
-/** Removes steps and quirks from an episode. @param breaks returns whether an episode still fails in the same way */
-export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => boolean, runs: number): Episode {
-  let best = failing
-  let left = runs
-  const takes = (candidate: Episode): boolean => {
-    if (JSON.stringify(candidate) === JSON.stringify(best) || left-- <= 0 || !breaks(candidate)) return false
-    best = candidate
-    return true
-  }
-  for (let before: Episode | undefined; before !== best; ) {
-    before = best
-    dropRanges(
-      0,
-      () => best.steps.length,
-      (isInRange) => takes({ ...best, steps: best.steps.filter((_, index) => !isInRange(index)) })
-    )
-    takes({ ...best, first: {} })
-    const { side: _, ...alone } = best
-    takes(alone)
-    if (best.service === 'unit') takes({ ...best, service: 'server' })
-    for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }, { replayMs: 0 }] as const)
-      takes({ ...best, quirks: { ...best.quirks, ...plain } })
-    for (const hook of best.quirks.hooks.filter((one) => one !== 'ready'))
-      takes({ ...best, quirks: { ...best.quirks, hooks: best.quirks.hooks.filter((one) => one !== hook) } })
-    for (const [index, step] of best.steps.entries())
-      if (step.what === 'deploy') takes({ ...best, steps: best.steps.with(index, { ...step, code: {} }) })
-  }
-  return best
+/** Removes steps and quirks from an episode. */
+export const simplifyEpisode: Simplify<Episode> = async (shrinker) => {
+  const attemptQuirks = (change: Partial<Episode['quirks']>) =>
+    shrinker.attempt({ quirks: { ...shrinker.best.quirks, ...change } })
+  await shrinker.dropRanges(
+    ({ steps }) => steps,
+    ({ steps }, from, size) => ({ steps: steps.toSpliced(from, size) })
+  )
+  await shrinker.attempt({ first: {} })
+  await shrinker.attempt({ side: undefined })
+  if (shrinker.best.service === 'unit') await shrinker.attempt({ service: 'server' })
+  for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }, { replayMs: 0 }] as const)
+    await attemptQuirks(plain)
+  for (const hook of shrinker.best.quirks.hooks.filter((one) => one !== 'ready'))
+    await attemptQuirks({ hooks: shrinker.best.quirks.hooks.filter((one) => one !== hook) })
+  for (const [index, step] of shrinker.best.steps.entries())
+    if (step.what === 'deploy')
+      await shrinker.attempt({ steps: shrinker.best.steps.with(index, { ...step, code: {} }) })
 }
 
 /** Removes steps, hosts, faults and migrations from the episode of an application. */
-export async function shrinkApplicationEpisode(
-  failing: ApplicationEpisode,
-  breaks: (candidate: ApplicationEpisode) => Promise<boolean>,
-  runs: number
-): Promise<ApplicationEpisode> {
-  let best = failing
-  let left = runs
-  const attempt = async (change: Partial<ApplicationEpisode>): Promise<void> => {
-    const candidate = { ...best, ...change }
-    if (JSON.stringify(candidate) === JSON.stringify(best) || left-- <= 0) return
-    if (await breaks(candidate)) best = candidate
-  }
-  for (let before: ApplicationEpisode | undefined; before !== best; ) {
-    before = best
-    for (const size of [4, 1])
-      for (let from = best.steps.length - size; from >= 0; from -= size)
-        await attempt({ steps: best.steps.toSpliced(from, size) })
-    await attempt({ hosts: Math.max(1, best.hosts - 1) })
-    for (const index of best.steps.keys())
-      for (const key of ['fault', 'migrateOnce', 'hasDatabase', 'sideAtMs'])
-        await attempt({ steps: best.steps.with(index, { ...best.steps[index]!, [key]: undefined }) })
-  }
-  return best
-}
-
-/** Tries to remove the items in a range of indexes from the best scenario, and returns whether they were removed. */
-type Drop = (isInRange: (index: number) => boolean) => boolean
-
-/**
- * Tries to remove halves of a list, then quarters, and so on down to single items.
- * @param first the index of the first item that may be removed
- * @param length returns the current length of the list, which shrinks with every successful attempt
- */
-function dropRanges(first: number, length: () => number, drop: Drop): void {
-  for (let size = Math.ceil(length() / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let from = first; from < length(); ) if (!drop((index) => index >= from && index < from + size)) from += size
-  }
-}
-
-function dropGroups(best: () => Scenario, takes: (candidate: Scenario) => boolean): void {
-  const count = ({ peers, groupSize }: Scenario) => Math.ceil(peers / Math.max(1, groupSize))
-  for (let group = count(best()) - 1; group >= 0; group--) {
-    const candidate = withoutGroup(best(), group)
-    if (candidate !== undefined) takes(candidate)
-  }
+export const simplifyApplicationEpisode: Simplify<ApplicationEpisode> = async (shrinker) => {
+  const steps = () => shrinker.best.steps
+  for (const size of [4, 1])
+    for (let from = steps().length - size; from >= 0; from -= size)
+      await shrinker.attempt({ steps: steps().toSpliced(from, size) })
+  await shrinker.attempt({ hosts: Math.max(1, shrinker.best.hosts - 1) })
+  for (const index of steps().keys())
+    for (const key of ['fault', 'migrateOnce', 'hasDatabase', 'sideAtMs'])
+      await shrinker.attempt({ steps: steps().with(index, { ...steps()[index]!, [key]: undefined }) })
 }
 
 const namesClass = (action: Action): boolean =>

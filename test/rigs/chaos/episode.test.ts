@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { drawEpisode, type Episode, WEIGHTS } from './episode.ts'
-import { shrink } from './shrink.ts'
+import { shrinkSteps } from './shrink.ts'
 
 describe('the episodes of scripts/chaos', () => {
   it('a seed always draws the same episode, which survives being saved', () => {
@@ -23,8 +23,8 @@ describe('the episodes of scripts/chaos', () => {
       runs += 1
       return needed.every((one) => steps.includes(one)) ? steps.length : undefined
     }
-    await shrink(episode, replay, 2)
+    await shrinkSteps(episode, replay, 2)
     assert.equal(runs, 2)
-    assert.deepEqual((await shrink(episode, replay, 50)).steps, needed)
+    assert.deepEqual((await shrinkSteps(episode, replay, 50)).steps, needed)
   })
 })

@@ -11,7 +11,7 @@ import type { ApplicationEpisode } from './applications/episode.ts'
 import { CHECKOUT_VARIABLE } from './checkout.ts'
 import { type Episode as GroupEpisode, NODE_FLAGS, SPEED } from './episode.ts'
 import type { Outcome } from './outcome.ts'
-import { shrink } from './shrink.ts'
+import { shrinkSteps } from './shrink.ts'
 
 export type Episode = GroupEpisode | ApplicationEpisode
 
@@ -95,7 +95,7 @@ async function examine(episode: Episode, { out, checkout, shrinkRuns, say }: Sea
     )
     return isSame(outcome) ? outcome.steps : undefined
   }
-  const shrunk = await shrink({ ...episode, steps: episode.steps.slice(0, steps) } as Episode, replay, shrinkRuns)
+  const shrunk = await shrinkSteps({ ...episode, steps: episode.steps.slice(0, steps) } as Episode, replay, shrinkRuns)
   writeFileSync(`${directory}.json`, JSON.stringify(shrunk, null, 2))
   const lines = [{ ...shrunk, steps: undefined }, ...shrunk.steps].map((one) => `  ${JSON.stringify(one)}`)
   say([...lines, `  the trace is in ${directory}; to replay: scripts/chaos --replay ${directory}.json`].join('\n'))

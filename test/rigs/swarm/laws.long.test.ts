@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import type { DescribedProblem } from '../../../node/peer/status/problems/problem.ts'
 import type { Status } from '../../../node/peer/status/report/status.ts'
 import { type Deed, drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
-import { shrinkEpisode } from '../../../sim/swarm/shrink.ts'
+import { simplifyEpisode } from '../../../sim/swarm/shrink.ts'
+import { shrink } from '../../../sim/swarm/shrinker.ts'
 import type { Authority, Effect, Event } from '../../../src/overlay/protocol/events.ts'
 import { FAULT_KEYS } from '../../../src/overlay/protocol/snapshot.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
@@ -217,10 +218,10 @@ describe('scripts/swarm: the laws of an episode', function () {
       /^law 5: planted/
     ))
 
-  it('a failure is shrunk to the steps that it needs', () => {
+  it('a failure is shrunk to the steps that it needs', async () => {
     const noisy = episodeOf('unit', { what: 'pause' }, { what: 'roster' }, cron, { what: 'restart' })
-    const { service, steps } = shrinkEpisode(noisy, (one) => play(one, Forcing).breaches.length > 0, 20)
-    assert.deepEqual([service, steps], ['server', [noisy.steps[2]]])
+    const { best } = await shrink(noisy, simplifyEpisode, (one) => play(one, Forcing).breaches.length > 0, 20)
+    assert.deepEqual([best.service, best.steps], ['server', [noisy.steps[2]]])
   })
 
   it('a seed always gives the same events', () =>

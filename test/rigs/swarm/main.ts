@@ -16,7 +16,8 @@ import { performAll } from '../../../sim/runs/parallel-runs.ts'
 import { createProgressDisplay } from '../../../sim/runs/progress.ts'
 import type { Scenario } from '../../../sim/scenario.ts'
 import { readReplay, writeReplay } from '../../../sim/swarm/replay-file.ts'
-import { shrink } from '../../../sim/swarm/shrink.ts'
+import { simplifyScenario } from '../../../sim/swarm/shrink.ts'
+import { shrink } from '../../../sim/swarm/shrinker.ts'
 import { Refusal } from '../../../src/errors.ts'
 
 interface Options {
@@ -92,14 +93,14 @@ async function reduce(outcome: Outcome, options: Options): Promise<void> {
   const { rule } = violations[0]!
   const scenario = draw(seed, options)
   const breaksRule = (candidate: Scenario) => run(candidate, { rechecks: RECHECKS }).violations[0]?.rule === rule
-  const small = shrink(scenario, breaksRule, runs)
-  const result = run(small.scenario, { rechecks: RECHECKS })
+  const small = await shrink(scenario, simplifyScenario, breaksRule, runs)
+  const result = run(small.best, { rechecks: RECHECKS })
   // Keep the full duration. A run that was cut off at the violation could never converge, so its replay would fail even after
   // the bug is fixed.
-  const file = await writeReplay(out, { rule, commit, scenario: small.scenario })
-  const { actions, faults } = small.scenario
+  const file = await writeReplay(out, { rule, commit, scenario: small.best })
+  const { actions, faults } = small.best
   console.log(
-    `reduced in ${small.runs} runs to ${small.scenario.peers} peers, ${actions.length} of ${scenario.actions.length} actions, ${faults.length} of ${scenario.faults.length} faults:`
+    `reduced in ${small.runs} runs to ${small.best.peers} peers, ${actions.length} of ${scenario.actions.length} actions, ${faults.length} of ${scenario.faults.length} faults:`
   )
   for (const one of [...actions, ...faults].sort((a, b) => a.atMs - b.atMs)) console.log(`  ${JSON.stringify(one)}`)
   report(`reduced seed ${seed}`, commit, result)

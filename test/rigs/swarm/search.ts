@@ -8,7 +8,8 @@ import { type ApplicationEpisode, drawApplicationEpisode } from '../../../sim/sw
 import { drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
 import type { Breach, Journal } from '../../../sim/swarm/journal.ts'
 import { PREMISES, type Premise, tallyPremises } from '../../../sim/swarm/premises.ts'
-import { shrinkApplicationEpisode, shrinkEpisode } from '../../../sim/swarm/shrink.ts'
+import { simplifyApplicationEpisode, simplifyEpisode } from '../../../sim/swarm/shrink.ts'
+import { type Simplify, shrink } from '../../../sim/swarm/shrinker.ts'
 import { playApplication } from './application/play.ts'
 import { play } from './play.ts'
 
@@ -34,21 +35,16 @@ const SEEDS_SHOWN = 8
 interface Tester<Played> {
   draw(seed: number): Played
   play(episode: Played): Journal | Promise<Journal>
-  shrink(episode: Played, fails: (journal: Journal) => boolean, runs: number): Played | Promise<Played>
+  simplify: Simplify<Played>
 }
 
-const operator: Tester<Episode> = {
-  draw: drawEpisode,
-  play,
-  shrink: (episode, fails, runs) => shrinkEpisode(episode, (one) => fails(play(one)), runs)
-}
+const operator: Tester<Episode> = { draw: drawEpisode, play, simplify: simplifyEpisode }
 const application: Tester<ApplicationEpisode> = {
   draw: drawApplicationEpisode,
   play: playApplication,
-  shrink: (episode, fails, runs) =>
-    shrinkApplicationEpisode(episode, async (one) => fails(await playApplication(one)), runs)
+  simplify: simplifyApplicationEpisode
 }
-const TESTERS: Record<Mode, Tester<unknown>> = { operator, application }
+const TESTERS: Record<Mode, Tester<any>> = { operator, application }
 
 async function playAll(mode: Mode, seeds: readonly number[]): Promise<PlayedSeed[]> {
   const tester = TESTERS[mode]
@@ -96,7 +92,7 @@ function printPremises(mode: Mode, played: readonly PlayedSeed[]): Premise[] {
 /** Returns whether any seed has failed, or a full batch has left a law untested. */
 export async function searchEpisodes(
   mode: Mode,
-  { seed, seeds, jobs, shrink, trace }: SearchOptions
+  { seed, seeds, jobs, shrink: runs, trace }: SearchOptions
 ): Promise<boolean> {
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${readCommit()}`)
   delayOptimization()
@@ -113,7 +109,7 @@ export async function searchEpisodes(
   for (const [kind, alike] of Map.groupBy(failures, (one) => one.kind)) {
     const shown = alike.slice(0, SEEDS_SHOWN).map((one) => one.seed)
     console.log(`FAILED ${kind} (${alike.length} of the seeds: ${shown.join(', ')})`)
-    if (shrink > 0 || trace) await printShrunk(mode, alike[0]!, shrink, trace)
+    if (runs > 0 || trace) await printShrunk(mode, alike[0]!, runs, trace)
   }
   return failures.length > 0 || missing.length > 0
 }
@@ -121,7 +117,8 @@ export async function searchEpisodes(
 async function printShrunk(mode: Mode, { seed, kind }: Failure, runs: number, isTraced: boolean): Promise<void> {
   const tester = TESTERS[mode]
   const isAlike = (one: Breach): boolean => one.kind === kind
-  const small = await tester.shrink(tester.draw(seed), (journal) => journal.breaches.some(isAlike), runs)
+  const breaks = async (candidate: unknown) => (await tester.play(candidate)).breaches.some(isAlike)
+  const { best: small } = await shrink(tester.draw(seed), tester.simplify, breaks, runs)
   const { lines, breaches } = await tester.play(small)
   // The list of fixed episodes takes this line as it is.
   console.log(`  ${JSON.stringify(small)}`)

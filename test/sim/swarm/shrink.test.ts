@@ -4,14 +4,15 @@ import { withActions, withoutGroup } from '../../../sim/random/parts.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import type { Scenario, UpgradeAction } from '../../../sim/scenario.ts'
 import { formatReplay, parseReplay } from '../../../sim/swarm/replay-file.ts'
-import { shrink } from '../../../sim/swarm/shrink.ts'
+import { simplifyScenario } from '../../../sim/swarm/shrink.ts'
+import { shrink } from '../../../sim/swarm/shrinker.ts'
 import { Generator } from '../../../src/prng.ts'
 import type { Condition } from '../../../src/schedule/schedule.ts'
 
 const written = (scenario: Scenario) => formatReplay({ rule: 'M15', commit: 'none', scenario })
 
 describe('sim/swarm/shrink', () => {
-  it('removes everything that the failure does not need, in a bounded number of runs', () => {
+  it('removes everything that the failure does not need, in a bounded number of runs', async () => {
     const { scenario } = drawScenario(8)
     const crashed = scenario.faults.find((one) => one.what === 'crash')!
     const last = scenario.actions.findLastIndex((one) => one.what === 'upgrade')
@@ -21,36 +22,37 @@ describe('sim/swarm/shrink', () => {
       asked += 1
       return faults.some((one) => one.atMs === crashed.atMs) && actions.some((one) => one.atMs === upgrade.atMs)
     }
-    const small = shrink(scenario, breaks, 400)
+    const small = await shrink(scenario, simplifyScenario, breaks, 400)
     assert.equal(small.runs, asked)
     assert.deepEqual(
-      small.scenario.faults.map(({ what }) => what),
+      small.best.faults.map(({ what }) => what),
       ['crash', 'stop']
     )
     assert.deepEqual(
-      small.scenario.actions.map(({ what }) => what),
+      small.best.actions.map(({ what }) => what),
       ['upgrade', 'roster', 'upgrade']
     )
-    assert.equal(small.scenario.peers, scenario.groupSize)
-    const few = shrink(scenario, breaks, 3)
+    assert.equal(small.best.peers, scenario.groupSize)
+    const few = await shrink(scenario, simplifyScenario, breaks, 3)
     assert.equal(few.runs, 3)
   })
 
-  it('keeps a class that a schedule names, and removes a class that no schedule names', () => {
+  it('keeps a class that a schedule names, and removes a class that no schedule names', async () => {
     const { scenario } = drawScenario(8)
-    const lineagesWith = (when: Condition) => {
+    const lineagesWith = async (when: Condition) => {
       const actions = [{ ...(scenario.actions[0] as UpgradeAction), schedule: { when, constraints: [] } }]
-      return shrink({ ...scenario, lineages: ['Thing', 'Other'], actions }, () => true, 400).scenario.lineages
+      const failing: Scenario = { ...scenario, lineages: ['Thing', 'Other'], actions }
+      return (await shrink(failing, simplifyScenario, () => true, 400)).best.lineages
     }
     const plain: Condition = { kind: 'immediately' }
-    assert.deepEqual(lineagesWith({ kind: 'byClass', classes: { Otherv1: plain }, otherwise: plain }), [
+    assert.deepEqual(await lineagesWith({ kind: 'byClass', classes: { Otherv1: plain }, otherwise: plain }), [
       'Thing',
       'Other'
     ])
-    assert.deepEqual(lineagesWith(plain), ['Thing'])
+    assert.deepEqual(await lineagesWith(plain), ['Thing'])
   })
 
-  it('a shrunk scenario is still valid @long', () => {
+  it('a shrunk scenario is still valid @long', async () => {
     const random = new Generator(47)
     for (let seed = 1; seed <= 10; seed++) {
       const { scenario } = drawScenario(seed)
@@ -62,7 +64,7 @@ describe('sim/swarm/shrink', () => {
     }
   }).timeout(60_000)
 
-  it('a saved scenario replays identically, including its custom schedules', () => {
+  it('a saved scenario replays identically, including its custom schedules', async () => {
     const seeds = Array.from({ length: 40 }, (_, index) => drawScenario(index + 1).scenario)
     const coded = seeds.find(({ actions }) => actions.some((one) => 'code' in one && one.code !== undefined))!
     const { scenario } = parseReplay('it', written(coded))

@@ -3,7 +3,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { ApplicationEpisode, ApplicationStep } from '../../../../sim/swarm/application-episode.ts'
-import { shrinkApplicationEpisode } from '../../../../sim/swarm/shrink.ts'
+import { simplifyApplicationEpisode } from '../../../../sim/swarm/shrink.ts'
+import { shrink } from '../../../../sim/swarm/shrinker.ts'
 import type { Authority, Effect, Event } from '../../../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { HALT_KEYS, STEADY_RELEASES } from '../../../../src/overlay/protocol/snapshot.ts'
@@ -305,7 +306,7 @@ describe('scripts/swarm --application', function () {
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
     const hasNight = async ({ steps }: ApplicationEpisode) => steps.some(({ what }) => what === 'all-off')
-    const { hosts, steps } = await shrinkApplicationEpisode(EPISODES[0]!, hasNight, 50)
+    const { hosts, steps } = (await shrink(EPISODES[0]!, simplifyApplicationEpisode, hasNight, 50)).best
     assert.deepEqual([hosts, steps.map(({ what }) => what)], [1, ['all-off']])
   })
 })
