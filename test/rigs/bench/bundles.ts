@@ -15,6 +15,7 @@ import type { Crowd } from '../../../test/harness/crowd.ts'
 import { LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { ballast, type MadeUpgrade, makeUpgrade, muchLater } from '../../../test/harness/sized-upgrades.ts'
 import { Worker } from '../../../test/harness/worker.ts'
+import { findInCheckout } from '../checkout-paths.ts'
 import type { Encryption } from './bundles/raw-transfer.ts'
 import { checkOut } from './checkout.ts'
 
@@ -145,7 +146,7 @@ async function compare(receivers: number, file: string, sha256: string): Promise
 
 /** Runs single rounds of another commit's benchmark and of this one. The order alternates, so that a drift favours neither. */
 function compareWith(commit: string, receivers: number, directory: string): Record<string, Round[]> {
-  const other = join(checkOut(commit, join(directory, `${receivers}`)), 'test/rigs/bench/bundles.ts')
+  const other = findInCheckout(checkOut(commit, join(directory, `${receivers}`)), 'test/rigs/bench/bundles.ts')
   const found: Record<string, Round[]> = { ours: [], [commit]: [] }
   const turns = Object.entries({ ours: import.meta.filename, [commit]: other })
   const options = ['--mib', `${mib}`, '--to', `${receivers}`, '--rounds', '1', '--json']

@@ -27,6 +27,7 @@ import { type Action, immediateSchedule, type Scenario, scenario } from '../../.
 import { Peer } from '../../../src/overlay/peer.ts'
 import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
 import { gradual } from '../../../src/schedule/dsl.ts'
+import { findInCheckout } from '../checkout-paths.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atMost, printed, type Row } from './calls/table.ts'
 import { checkOut } from './checkout.ts'
@@ -238,7 +239,7 @@ function compareWith(commit: string, peers: number): Row[] {
   if (!Number.isInteger(length) || length < 1) throw new Error('--rounds needs a whole number of at least 1')
   const directory = mkdtempSync(join(tmpdir(), 'upstart-bench-'))
   try {
-    const script = join(checkOut(commit, directory), 'test/rigs/bench/sim.ts')
+    const script = findInCheckout(checkOut(commit, directory), 'test/rigs/bench/sim.ts')
     const rounds = Array.from({ length }, (_, round) =>
       // The order alternates, so that a drift in the machine's speed favours neither commit.
       round % 2 === 0

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { PACKAGE_DIRECTORY } from '../../../node/base/startup/package.ts'
 import { SPEED_VARIABLE } from '../../../node/peer/config/test-speed.ts'
+import { findInCheckout } from '../checkout-paths.ts'
 import type { ApplicationEpisode } from './applications/episode.ts'
 import { CHECKOUT_VARIABLE } from './checkout.ts'
 import { type Episode as GroupEpisode, NODE_FLAGS, SPEED } from './episode.ts'
@@ -20,7 +21,7 @@ const COMPILED = join(PACKAGE_DIRECTORY, 'node_modules/.compiled')
 /** The flags with which Node loads a checkout's libraries quickly (`node/base/startup/loading.ts`). */
 const loadingOf = (checkout: string): string[] => [
   '--import',
-  join(checkout, 'node/base/startup/bundled-dependencies.ts')
+  findInCheckout(checkout, 'node/base/startup/bundled-dependencies.ts')
 ]
 
 export interface SearchInit {
