@@ -29,8 +29,12 @@ const sources: Source[] = tracked
     const text = readFileSync(join(root, file), 'utf8')
     return { file, text, code: blank(text) }
   })
-const under = (...folders: string[]) =>
-  sources.filter(({ file }) => folders.some((folder) => file.startsWith(`${folder}/`)))
+const under = (...folders: string[]): Source[] =>
+  folders.flatMap((folder) => {
+    const found = sources.filter(({ file }) => file.startsWith(`${folder}/`))
+    assert.ok(found.length > 0, `${folder} has no sources, so a rule would check nothing`)
+    return found
+  })
 
 const matches = (among: Source[], pattern: RegExp, part: 'code' | 'text' = 'code'): string[] =>
   among.flatMap((source) =>
@@ -163,7 +167,7 @@ describe('style', () => {
   })
 
   it('no error is swallowed', () => {
-    const product = under('src', 'node', 'sim', 'scripts', 'examples')
+    const product = under('src', 'node', 'sim', 'scripts', 'test/rigs', 'examples')
     const empty = product.filter(({ code }) => /\bcatch\s*(\([^)]*\))?\s*\{\s*\}/.test(code)).map(({ file }) => file)
     assert.deepEqual(empty, [])
     // A promise whose failure is reported elsewhere may be silenced; the comment above it says by whom.

@@ -1,10 +1,10 @@
 /** Checks that docs/reference/api.md lists everything that programs can import, and the types that those exports use, as the compiler sees them. */
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import { mkdtemp, realpath, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { apiPage, entryPoints, openSources, withoutRules } from '../../scripts/src/docs/api.ts'
+import { apiPage, entryPoints, openSources, SECTIONS, withoutRules } from '../../scripts/src/docs/api.ts'
 import { Declarations } from '../../scripts/src/docs/declarations.ts'
 import { blocksOf } from './pages.ts'
 
@@ -137,5 +137,16 @@ describe('docs/reference/api.md', function () {
     } finally {
       await rm(directory, { recursive: true })
     }
+  })
+})
+
+describe('the sections of the API reference', () => {
+  it('each prefix matches a source file', () => {
+    const sources = globSync('{src,node}/**/*.ts')
+    const prefixes = Object.values(SECTIONS).flatMap(Object.keys)
+    assert.deepEqual(
+      prefixes.filter((prefix) => !sources.some((file) => file.startsWith(prefix))),
+      []
+    )
   })
 })

@@ -14,7 +14,8 @@ describe('references', () => {
     const path = new RegExp(`(?<![\\w./@-])(?:${TREES.join('|')})/[\\w@.+*/-]*[\\w*/]`, 'g')
     const texts = tracked.filter(
       (file) =>
-        existsSync(join(ROOT, file)) && /\.md$|^(src|node|sim|scripts)\/.*\.ts$|^scripts\/deploy\/[^/]+$/.test(file)
+        existsSync(join(ROOT, file)) &&
+        /\.md$|^(src|node|sim|scripts|test\/rigs)\/.*\.ts$|^scripts\/deploy\/[^/]+$/.test(file)
     )
     const wrong = texts.flatMap((file) => {
       const text = read(file)

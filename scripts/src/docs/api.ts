@@ -37,7 +37,7 @@ const PURPOSES: Readonly<Record<string, string>> = {
 }
 
 /** The sections of the large entry points. Each source path prefix maps to a title, and the longest matching prefix wins. */
-const SECTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+export const SECTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   '.': {
     'src/versions/': 'Objects, simulation objects, transform functions',
     'src/upgrade/': 'Upgrade definitions',

@@ -2,7 +2,7 @@
 import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
 import type { FileResult } from './reporter.ts'
 
-const CONFINEMENT_TESTS = 'test/node/peer/processes/sandbox.test.ts'
+export const CONFINEMENT_TESTS = 'test/node/peer/processes/sandbox.test.ts'
 
 /**
  * Tests in many files skip themselves if bubblewrap does not work, and they all ask `trySandbox`. The confinement tests are

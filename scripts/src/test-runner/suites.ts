@@ -5,34 +5,46 @@ import { durationsOf, type Suite } from './durations.ts'
 import { readWithImports } from './imported-modules.ts'
 
 /** Tests at these paths open sockets or start processes without `test/harness`, and have deadlines in real time. */
-const TIMED = [
+export const TIMED = [
   'test/harness/',
-  'test/node/platform/adoption/',
+  'test/node/base/files/',
   'test/node/peer/bundles/',
   'test/node/peer/calls/',
   'test/node/peer/daemon/',
-  'test/node/base/files/',
   'test/node/peer/processes/',
   'test/node/peer/process-protocol/',
   'test/node/peer/runtime/',
   'test/node/peer/dashboard/',
+  'test/node/peer/gateway/',
   'test/node/peer/network/',
   'test/node/library/program/',
+  'test/node/platform/adoption/',
+  'test/node/platform/applications/daemon/',
+  'test/node/platform/rehearsal/daemon/',
+  'test/node/platform/rescue/',
   'test/node/platform/servers/',
   'test/examples/servers/',
   'test/examples/java/',
   'test/node/cli/deploy/deploy.long.test.ts',
+  'test/node/cli/upstart-peer/',
   'test/node/client.test.ts',
   'test/node/cli/authoring/init-service.test.ts',
+  'test/rigs/',
   'test/scripts/',
   'test/docs/'
 ]
 
-/** These tests would count as timed by their path or their imports, but they have no deadlines and keep a CPU busy. */
-const COMPUTING = [
+/** These tests would count as timed by their path or their imports, but they have no deadlines in real time. */
+export const COMPUTING = [
   'test/node/base/files/whole-copies.long.test.ts',
   'test/node/base/files/whole-copies.search.test.ts',
+  'test/node/peer/bundles/pending-submissions.test.ts',
   'test/node/platform/hosts/host-archive.long.test.ts',
+  'test/node/platform/servers/root-agent/',
+  'test/node/platform/servers/units/active-unit-turn.test.ts',
+  'test/node/platform/servers/units/unit-authoring.test.ts',
+  'test/node/platform/servers/units/unit-packages.test.ts',
+  'test/node/platform/servers/units/unit-runner.test.ts',
   'test/scripts/package.long.test.ts',
   'test/scripts/package-file.long.test.ts',
   'test/rigs/mutation/'

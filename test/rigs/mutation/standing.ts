@@ -120,8 +120,8 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
 
 export const standingMutants: readonly Mutant[] = DEFECTS.map(([what, from, to]) => ({ what, within: 'src', from, to }))
 
-const EXHAUSTIVE_TESTS = ['test/src/upgrade/standing/small-worlds.test.ts', 'test/sim/event-orders.test.ts']
-const FOLDERS = ['src', 'node', 'sim', 'test/rigs/swarm', 'test/src/upgrade/standing', 'test/sim']
+export const EXHAUSTIVE_TESTS = ['test/src/upgrade/standing/small-worlds.test.ts', 'test/sim/event-orders.test.ts']
+export const FOLDERS = ['src', 'node', 'sim', 'test/rigs/swarm', 'test/src/upgrade/standing', 'test/sim']
 const BOUND_MS = 20 * 60_000
 
 /** @throws Error if the tester prints no result, so that a broken copy never counts as a finding */

@@ -4,10 +4,18 @@ import { globSync, mkdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import fc from 'fast-check'
 import { batchesOf } from '../../../../scripts/src/test-runner/batches.ts'
+import { RECORDS } from '../../../../scripts/src/test-runner/durations.ts'
 import { phasesOf } from '../../../../scripts/src/test-runner/phases.ts'
 import { emptyResult } from '../../../../scripts/src/test-runner/reporter.ts'
-import { findUntestedSandbox } from '../../../../scripts/src/test-runner/required-sandbox.ts'
-import { COSTLY, filesOf, secondsOf, type TestFile } from '../../../../scripts/src/test-runner/suites.ts'
+import { CONFINEMENT_TESTS, findUntestedSandbox } from '../../../../scripts/src/test-runner/required-sandbox.ts'
+import {
+  COMPUTING,
+  COSTLY,
+  filesOf,
+  secondsOf,
+  type TestFile,
+  TIMED
+} from '../../../../scripts/src/test-runner/suites.ts'
 import { ScratchCheckout } from './scratch-checkout.ts'
 
 const pathsOf = (files: readonly TestFile[]): string[] => files.map(({ path }) => path).sort()
@@ -90,8 +98,32 @@ describe('the suites', () => {
     const phasesWith = (prefix: string) => phases.map((files) => files.some((file) => file.startsWith(prefix)))
     assert.deepEqual(phasesWith('test/sim/default-schedule'), [false, true])
     assert.deepEqual(phasesWith('test/node/peer/daemon/'), [true, false])
+    assert.deepEqual(phasesWith('test/rigs/chaos/'), [true, false])
     // This file starts its peers through other modules.
     assert.deepEqual(phasesWith('test/node/peer/status/health/suffering-clients'), [true, false])
+  })
+})
+
+describe('the paths that the runner lists', () => {
+  const files = globSync('test/**/*.test.ts')
+
+  it('each prefix and each named file matches a test file', () => {
+    const prefixes = [...TIMED, ...COMPUTING, CONFINEMENT_TESTS]
+    assert.deepEqual(
+      prefixes.filter((prefix) => !files.some((file) => file.startsWith(prefix))),
+      []
+    )
+  })
+
+  it('each recorded time belongs to a test file', () => {
+    for (const record of Object.values(RECORDS)) {
+      const recorded = Object.values<object>(JSON.parse(readFileSync(record, 'utf8'))).flatMap(Object.keys)
+      assert.deepEqual(
+        recorded.filter((path) => !files.includes(path)),
+        [],
+        `rename or remove these files in ${record}`
+      )
+    }
   })
 })
 
@@ -163,7 +195,7 @@ describe('the options of scripts/test', () => {
   })
 
   it('a skipped confinement test means that the sandbox was not tested', async () => {
-    const result = { ...emptyResult('test/node/peer/processes/sandbox.test.ts'), skipped: [{ title: 'a title' }] }
+    const result = { ...emptyResult(CONFINEMENT_TESTS), skipped: [{ title: 'a title' }] }
     assert.notEqual(await findUntestedSandbox([result]), undefined)
   })
 })
