@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { listGaps } from '../../../node/cli/deploy/rehearsal-verdict.ts'
 import { listHalting, listOpenFindings, listRehearsals } from '../../../node/peer/status/report/rehearsal-status.ts'
-import { freePort } from '../../../test/harness/free-port.ts'
+import { freePort } from '../../harness/free-port.ts'
 import { Client, type Write } from './client.ts'
 import type { Driver, Obstacle } from './driver.ts'
 import type { Fleet } from './fleet.ts'

@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { removeDirectory } from '../../../test/harness/removal.ts'
-import { Repository } from '../../../test/harness/repository.ts'
+import { removeDirectory } from '../../harness/removal.ts'
+import { Repository } from '../../harness/repository.ts'
 import type { Shell } from './shell.ts'
 
 export class Project extends Repository {

@@ -1,7 +1,7 @@
 /** Makes wheels from Debian's Python packages, so that a build can run pip without a package index. */
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { removeDirectory } from '../../../test/harness/removal.ts'
+import { removeDirectory } from '../../harness/removal.ts'
 import type { Project } from './project.ts'
 
 const LOCATE = `import sys, importlib, importlib.metadata as m

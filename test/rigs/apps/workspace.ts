@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, mkdtempSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { removeDirectory } from '../../../test/harness/removal.ts'
+import { removeDirectory } from '../../harness/removal.ts'
 import { Fleet } from './fleet.ts'
 import { Project } from './project.ts'
 import { Shell } from './shell.ts'

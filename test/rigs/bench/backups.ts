@@ -10,9 +10,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { fetchText, writeDuring } from '../../../test/harness/application-peer.ts'
-import { freePort } from '../../../test/harness/daemons.ts'
-import { removeDirectory } from '../../../test/harness/removal.ts'
+import { fetchText, writeDuring } from '../../harness/application-peer.ts'
+import { freePort } from '../../harness/daemons.ts'
+import { removeDirectory } from '../../harness/removal.ts'
 import { BenchApplication, run, timed, UPSTART } from './deploy/application.ts'
 
 const { values } = parseArgs({

@@ -8,10 +8,10 @@ import { appendFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { type Crowd, partsOf } from '../../../test/harness/crowd.ts'
-import type { Look } from '../../../test/harness/embedded-peers.ts'
-import { FIXTURES, LiveFleet } from '../../../test/harness/fleet.ts'
-import { callSteadily } from '../../../test/harness/load.ts'
+import { type Crowd, partsOf } from '../../harness/crowd.ts'
+import type { Look } from '../../harness/embedded-peers.ts'
+import { FIXTURES, LiveFleet } from '../../harness/fleet.ts'
+import { callSteadily } from '../../harness/load.ts'
 
 const MINUTE_MS = 60_000
 const LOOK_MS = 500

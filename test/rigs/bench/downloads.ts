@@ -10,9 +10,9 @@ import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { type Downloaded, DownloadFleet, SITES } from '../../../test/harness/download-fleet.ts'
-import { HostNetwork } from '../../../test/harness/host-network.ts'
-import { installLineTools } from '../../../test/harness/line.ts'
+import { type Downloaded, DownloadFleet, SITES } from '../../harness/download-fleet.ts'
+import { HostNetwork } from '../../harness/host-network.ts'
+import { installLineTools } from '../../harness/line.ts'
 import { checkOut } from './checkout.ts'
 
 const { values } = parseArgs({

@@ -11,8 +11,8 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { familyOf } from '../../../node/base/os/processes.ts'
-import { allAt, FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
-import { Worker } from '../../../test/harness/worker.ts'
+import { allAt, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
+import { Worker } from '../../harness/worker.ts'
 
 const { values } = parseArgs({
   options: {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { Generator } from '../../../src/prng.ts'
-import { type Till, TillFleet } from '../../../test/harness/till-fleet.ts'
+import { type Till, TillFleet } from '../../harness/till-fleet.ts'
 
 const { values } = parseArgs({
   options: {

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { execSync } from 'node:child_process'
 import { parseArgs } from 'node:util'
-import { INSTALLATION, LiveServer, rehearse } from '../../../test/node/platform/rehearsal/postgres/live-server.ts'
+import { INSTALLATION, LiveServer, rehearse } from '../../node/platform/rehearsal/postgres/live-server.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atMost, printed } from './calls/table.ts'
 

@@ -7,9 +7,9 @@
 import { cp, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { freePort } from '../../../test/harness/free-port.ts'
-import { Worker } from '../../../test/harness/worker.ts'
-import { ask, BOUND_MS, Site, Traffic, useJournal } from '../../../test/node/platform/rehearsal/daemon/site.ts'
+import { freePort } from '../../harness/free-port.ts'
+import { Worker } from '../../harness/worker.ts'
+import { ask, BOUND_MS, Site, Traffic, useJournal } from '../../node/platform/rehearsal/daemon/site.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atLeast, atMost, printed, type Row } from './calls/table.ts'
 

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { ReleaseFleet } from '../../../test/harness/release-fleet.ts'
+import { ReleaseFleet } from '../../harness/release-fleet.ts'
 import { compare, type Figures, Subject, toRows } from './releases/comparison.ts'
 
 const { values } = parseArgs({

@@ -5,8 +5,8 @@
 
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { appendHistory, injectOrders } from '../../../test/harness/long-history.ts'
-import { ReleaseFleet } from '../../../test/harness/release-fleet.ts'
+import { appendHistory, injectOrders } from '../../harness/long-history.ts'
+import { ReleaseFleet } from '../../harness/release-fleet.ts'
 import { compare, type Figures, Subject, toRows } from './releases/comparison.ts'
 
 const { values } = parseArgs({

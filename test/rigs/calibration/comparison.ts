@@ -2,7 +2,7 @@
 
 import type { Plot } from '../../../sim/report/svg-plot.ts'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { STEPS, type Step } from '../../../test/harness/observer.ts'
+import { STEPS, type Step } from '../../harness/observer.ts'
 import type { Run } from './timed-rollouts.ts'
 
 /** The maximum deviation of a simulated percentile, as a fraction of the real percentile. */

@@ -4,9 +4,9 @@
  */
 import type { ProcessorOptions } from '../../../sim/environment.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
-import { type MadeUpgrade, makeUpgrade } from '../../../test/harness/sized-upgrades.ts'
-import { Worker } from '../../../test/harness/worker.ts'
-import { testFleet } from '../../../test/src/upgrade/fleet.ts'
+import { type MadeUpgrade, makeUpgrade } from '../../harness/sized-upgrades.ts'
+import { Worker } from '../../harness/worker.ts'
+import { testFleet } from '../../src/upgrade/fleet.ts'
 import { median } from './comparison.ts'
 
 const newProbe = (): Worker<typeof import('./probe.ts')> => new Worker(new URL('./probe.ts', import.meta.url))

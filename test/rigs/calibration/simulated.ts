@@ -5,7 +5,7 @@ import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { type Scenario, scenario } from '../../../sim/scenario.ts'
 import type { HostCommandName } from '../../../src/overlay/protocol/events.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
-import type { Observed } from '../../../test/harness/observer.ts'
+import type { Observed } from '../../harness/observer.ts'
 import type { Costs } from './costs.ts'
 import type { Fleet, Timed } from './timed-rollouts.ts'
 

@@ -5,10 +5,10 @@
 
 import { createClient } from '../../../node/index.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
-import type { Crowd } from '../../../test/harness/crowd.ts'
-import { LiveFleet, until } from '../../../test/harness/fleet.ts'
-import { type Moment, type Observed, STEPS, type Step, type Work } from '../../../test/harness/observer.ts'
-import { ballast, type MadeUpgrade, makeUpgrade } from '../../../test/harness/sized-upgrades.ts'
+import type { Crowd } from '../../harness/crowd.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import { type Moment, type Observed, STEPS, type Step, type Work } from '../../harness/observer.ts'
+import { ballast, type MadeUpgrade, makeUpgrade } from '../../harness/sized-upgrades.ts'
 
 const BOUND_MS = 180_000
 

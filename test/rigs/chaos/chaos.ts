@@ -1,8 +1,8 @@
 /** Repeatedly upgrades real peers under load while injecting faults. */
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
-import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../../test/harness/faults.ts'
-import { LiveFleet } from '../../../test/harness/fleet.ts'
+import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../harness/faults.ts'
+import { LiveFleet } from '../../harness/fleet.ts'
 import { groupsOfThree, UpgradeLoop } from './upgrade-loop.ts'
 
 export interface ChaosInit {

@@ -1,7 +1,7 @@
 /** Ends the process of an episode, and leaves its outcome in `outcome.json`. */
 import { writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { Daemons } from '../../../test/harness/daemons.ts'
+import type { Daemons } from '../../harness/daemons.ts'
 import type { Breach } from './breach.ts'
 import type { Trace } from './trace.ts'
 

@@ -3,9 +3,9 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Client } from '../../../node/client.ts'
 import type { Generator } from '../../../src/prng.ts'
-import type { Daemon, DaemonInit } from '../../../test/harness/daemons.ts'
-import { allAt, type LiveFleet, NO_SANDBOX, until } from '../../../test/harness/fleet.ts'
-import { Load, type Subject } from '../../../test/harness/load.ts'
+import type { Daemon, DaemonInit } from '../../harness/daemons.ts'
+import { allAt, type LiveFleet, NO_SANDBOX, until } from '../../harness/fleet.ts'
+import { Load, type Subject } from '../../harness/load.ts'
 
 const CLASS = 'AttributeSet'
 const UPGRADE_MS = 240_000
@@ -13,7 +13,7 @@ const UPGRADE_MS = 240_000
 const OPERATOR_MS = 5_000
 const KEYS_FOR_EACH_PEER = 60
 const SRC = join(import.meta.dirname, '../../../src/index.ts')
-const PARTS = join(import.meta.dirname, '../../../test/fixtures/tower/parts.ts')
+const PARTS = join(import.meta.dirname, '../../fixtures/tower/parts.ts')
 
 /** An element has one attribute per version, or is null if it is absent (see test/fixtures/tower). */
 type Element = Readonly<Record<number, string>> | null

@@ -1,7 +1,7 @@
 /** The clients of the demo and of `scripts/hosts`, run by a `Worker`: they use the example's store at both of its versions. */
 import { type Client, type Credentials, createClient } from '../../../node/client.ts'
 import { Generator } from '../../../src/prng.ts'
-import { type Key, Load, type Subject, type Waits, WrongValue } from '../../../test/harness/load.ts'
+import { type Key, Load, type Subject, type Waits, WrongValue } from '../../harness/load.ts'
 
 export type Version = 1 | 2
 

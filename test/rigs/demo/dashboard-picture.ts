@@ -3,8 +3,8 @@ import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { Browser } from 'playwright-core'
-import { openBrowser } from '../../../test/harness/browser.ts'
-import { until } from '../../../test/harness/fleet.ts'
+import { openBrowser } from '../../harness/browser.ts'
+import { until } from '../../harness/fleet.ts'
 import { Demonstration } from './demo.ts'
 
 const PICTURE = resolve(import.meta.dirname, '../../../docs/pictures/dashboard.png')

@@ -6,7 +6,7 @@ import { RELEASE } from '../../../node/base/startup/package.ts'
 import { run } from '../../../node/cli/command-line.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { type Credentials, createClient } from '../../../node/client.ts'
-import type { Member } from '../../../test/harness/audit.ts'
+import type { Member } from '../../harness/audit.ts'
 
 const EXAMPLE = fileURLToPath(new URL('../../../examples/kv/', import.meta.url))
 const connect: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })

@@ -1,6 +1,6 @@
 /** What the demo found, in numbers and as people read it. */
 import type { AnsweredCount } from '../../../node/peer/status/report/status.ts'
-import { type Happened, KILLS, type Kill } from '../../../test/harness/faults.ts'
+import { type Happened, KILLS, type Kill } from '../../harness/faults.ts'
 import type { LoadReport, Version } from './clients.ts'
 import { count, type Paint } from './view.ts'
 

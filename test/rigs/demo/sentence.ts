@@ -1,4 +1,4 @@
-import type { Seen } from '../../../test/harness/audit.ts'
+import type { Seen } from '../../harness/audit.ts'
 
 /** One line that says what a peer serves, and what it waits for. */
 export function sentence({ member, object }: Pick<Seen, 'member' | 'object'>): string {

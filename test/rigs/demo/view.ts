@@ -2,7 +2,7 @@
 import { styleText } from 'node:util'
 import { createLogUpdate } from 'log-update'
 import type { ObjectStatus } from '../../../node/peer/status/report/status.ts'
-import type { Seen, State } from '../../../test/harness/audit.ts'
+import type { Seen, State } from '../../harness/audit.ts'
 import type { Progress } from './clients.ts'
 
 export type Style = 'bold' | 'dim' | 'red' | 'green' | 'yellow' | 'cyan' | 'blue' | 'magenta'

@@ -31,7 +31,7 @@ import {
   signTicket
 } from '../../../src/trust/signed-metadata.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
-import { FAR, testFleet, testManifest, testSigner } from '../../../test/src/upgrade/fleet.ts'
+import { FAR, testFleet, testManifest, testSigner } from '../../src/upgrade/fleet.ts'
 
 export interface Target {
   name: string

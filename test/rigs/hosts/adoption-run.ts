@@ -6,7 +6,7 @@ import { copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { NotesWriter } from '../../../test/harness/notes-service.ts'
+import { NotesWriter } from '../../harness/notes-service.ts'
 import type { Operator } from '../demo/operator.ts'
 import { type AdoptedService, installService, SERVICES, sourceOf } from './adopted-services.ts'
 import { INSTALLED } from './hosts.ts'
@@ -15,7 +15,7 @@ import { BRIDGE, commandsUnder, idIn, type Order, PORT } from './site.ts'
 import { formatVerdict } from './verdict.ts'
 
 const API = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
-const PROGRAM = fileURLToPath(new URL('../../../test/fixtures/adoption/v1/notes.py', import.meta.url))
+const PROGRAM = fileURLToPath(new URL('../../fixtures/adoption/v1/notes.py', import.meta.url))
 const DATA = '/var/lib/upstart-peer/data'
 const BOUND_MS = 120_000
 const LOOK_MS = 200

@@ -1,5 +1,5 @@
 /** Containers of one machine with a published port each, started by the commands of docs/tasks/installing.md. */
-import type { Member } from '../../../test/harness/audit.ts'
+import type { Member } from '../../harness/audit.ts'
 import { shell } from './machine.ts'
 import { commandsUnder, GROUP, idIn, OPERATOR, PORT, type Site, type SiteInit } from './site.ts'
 

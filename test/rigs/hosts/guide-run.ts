@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { blocksUnder, commandsOf, isAsShown, readPage, type Shown } from '../../../test/docs/pages.ts'
+import { blocksUnder, commandsOf, isAsShown, readPage, type Shown } from '../../docs/pages.ts'
 import { INDEX, OLDER, REPOSITORY } from './patch-image.ts'
 import type { Order } from './site.ts'
 import { SshHosts } from './ssh-hosts.ts'

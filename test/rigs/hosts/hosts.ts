@@ -3,7 +3,7 @@
 import { copyFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { Status } from '../../../node/peer/status/report/status.ts'
-import type { Member } from '../../../test/harness/audit.ts'
+import type { Member } from '../../harness/audit.ts'
 import { Machine } from './machine.ts'
 import { BRIDGE, commandsUnder, GROUP, idIn, PORT, type Site, type SiteInit } from './site.ts'
 

@@ -118,7 +118,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
-const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c')
+const EARLIER = join(import.meta.dirname, '../../fixtures/releases/0.1.0-a584021c')
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const END_MS = 10_000

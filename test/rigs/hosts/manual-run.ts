@@ -6,7 +6,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { blocksUnder, commandsOf, isAsShown, readPage } from '../../../test/docs/pages.ts'
+import { blocksUnder, commandsOf, isAsShown, readPage } from '../../docs/pages.ts'
 import { type Machine, shell } from './machine.ts'
 import { commandsUnder, type Order } from './site.ts'
 import { SshHosts } from './ssh-hosts.ts'

@@ -6,7 +6,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseAllDocuments, stringify } from 'yaml'
-import type { Member } from '../../../test/harness/audit.ts'
+import type { Member } from '../../harness/audit.ts'
 import { shell } from './machine.ts'
 import { GROUP, idIn, PORT, type Site, type SiteInit } from './site.ts'
 

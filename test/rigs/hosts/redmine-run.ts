@@ -1,7 +1,7 @@
 /** `scripts/hosts --on redmine`: the life of `scripts/apps redmine` over ssh, where the volume is a mount and the peers have units. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Repository } from '../../../test/harness/repository.ts'
+import { Repository } from '../../harness/repository.ts'
 import { Http } from '../apps/http.ts'
 import { Life, SERVICE, type Site, settingsFor } from '../apps/redmine/life.ts'
 import { CREATE_DATABASE, createSource } from '../apps/redmine/source.ts'

@@ -8,9 +8,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type Client, createClient } from '../../../node/client.ts'
 import type { Range } from '../../../sim/environment.ts'
 import { rollingSchedule } from '../../../sim/scenario.ts'
-import { Audit, type Member, now, outagesOf, runs } from '../../../test/harness/audit.ts'
-import { LiveFleet, until } from '../../../test/harness/fleet.ts'
-import { CLASS, type MadeUpgrade, makeUpgrade } from '../../../test/harness/sized-upgrades.ts'
+import { Audit, type Member, now, outagesOf, runs } from '../../harness/audit.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import { CLASS, type MadeUpgrade, makeUpgrade } from '../../harness/sized-upgrades.ts'
 import {
   BEFORE_MS,
   compareTimelines,

@@ -2,7 +2,7 @@
 
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Member } from '../../../test/harness/audit.ts'
+import type { Member } from '../../harness/audit.ts'
 import type { Image } from './image.ts'
 
 /** In `services` and `packages` there is one host, whose peer adopts what runs there. `production`, `maintenance`, `units` and `incidents` are of hosts, too. */

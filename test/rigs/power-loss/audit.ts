@@ -6,7 +6,7 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { STATE_FILE } from '../../../node/base/sqlite/object-state.ts'
 import type { RunningPeer, Value } from '../../../node/index.ts'
-import { until } from '../../../test/harness/fleet.ts'
+import { until } from '../../harness/fleet.ts'
 
 export const NOTES = 'Notes'
 /** Versions 2 to 4 each create the new state differently: by a copy, by a hand-written transform function, and by a form. */

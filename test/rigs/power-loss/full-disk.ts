@@ -14,8 +14,8 @@ import type { Host, ObjectProcess, TransformProcess } from '../../../node/peer/p
 import { ProcessHost } from '../../../node/peer/processes/process-host.ts'
 import { startPeer } from '../../../node/platform/daemon.ts'
 import { CallError } from '../../../src/errors.ts'
-import { LiveFleet, until } from '../../../test/harness/fleet.ts'
-import { type SmallDisk, smallDisk } from '../../../test/node/peer/store/small-disk.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import { type SmallDisk, smallDisk } from '../../node/peer/store/small-disk.ts'
 import { audit, callNotes, NOTES, reachHead, sourceOf, VERSIONS } from './audit.ts'
 
 /** Somewhat more than the free space that a copy must leave in reserve. */

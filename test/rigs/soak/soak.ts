@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
-import { LiveFleet } from '../../../test/harness/fleet.ts'
+import { LiveFleet } from '../../harness/fleet.ts'
 import { groupsOfThree, UpgradeLoop } from '../chaos/upgrade-loop.ts'
 
 /** The resource usage of a process at one moment. The time is in milliseconds since the process started, and sizes are in KiB. */

@@ -1,6 +1,6 @@
 /** The Redis server that holds the queues, and what the jobs have recorded in it. It listens on the loopback interface only. */
 import { runProgram } from '../../../../node/base/os/processes.ts'
-import { freePort } from '../../../../test/harness/free-port.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import type { Project } from '../project.ts'
 import { startServer } from '../shop/servers.ts'
 import { waitFor } from '../shop/shop.ts'

@@ -1,6 +1,6 @@
 /** The life of Redmine on two hosts that share a volume. `scripts/apps` plays it on a practice fleet, and `scripts/hosts` over ssh. */
 import { execFileSync } from 'node:child_process'
-import type { Repository } from '../../../../test/harness/repository.ts'
+import type { Repository } from '../../../harness/repository.ts'
 import type { Checks } from '../../hosts/verdict.ts'
 import type { Http } from '../http.ts'
 import { FILE_OF_MIGRATION, FILE_OF_TASK, MIGRATION, SECRETS, serviceFile } from './source.ts'

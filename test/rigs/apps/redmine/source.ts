@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import type { Repository } from '../../../../test/harness/repository.ts'
+import type { Repository } from '../../../harness/repository.ts'
 
 /** With `dbconfig-no-thanks`, the installation creates no database. */
 export const PACKAGES = ['redmine', 'redmine-mysql', 'dbconfig-no-thanks', 'puma']

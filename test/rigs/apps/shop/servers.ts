@@ -5,9 +5,9 @@ import { chownSync, globSync, mkdirSync, mkdtempSync, openSync, writeFileSync } 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { until } from '../../../../test/harness/fleet.ts'
-import { freePort } from '../../../../test/harness/free-port.ts'
-import { removeDirectory } from '../../../../test/harness/removal.ts'
+import { until } from '../../../harness/fleet.ts'
+import { freePort } from '../../../harness/free-port.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 import type { Project } from '../project.ts'
 
 const run = promisify(execFile)

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { PORT_STEP } from '../../../../node/cli/practice/practice-settings.ts'
-import { freePort } from '../../../../test/harness/free-port.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import type { Fleet } from '../fleet.ts'
 import { explain } from '../operator.ts'
 import type { Project } from '../project.ts'

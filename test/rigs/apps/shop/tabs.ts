@@ -1,6 +1,6 @@
 /** The part of the scenario in which Chromium has tabs of two releases open. */
 import type { Browser, Page } from 'playwright-core'
-import { openBrowser } from '../../../../test/harness/browser.ts'
+import { openBrowser } from '../../../harness/browser.ts'
 import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.ts'
 
 /** An open page of one release, which counts the scripts that it has got and missed. */

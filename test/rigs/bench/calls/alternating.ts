@@ -1,7 +1,7 @@
 /** Runs contenders in turn within one run, so that other load on the machine affects them equally. */
 import { readFile } from 'node:fs/promises'
 import type { CallRequest } from '../../../../node/index.ts'
-import { Worker } from '../../../../test/harness/worker.ts'
+import { Worker } from '../../../harness/worker.ts'
 import { median } from '../../demo/report.ts'
 import type { Shape, Timed } from './caller.ts'
 

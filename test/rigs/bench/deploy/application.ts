@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
-import { until } from '../../../../test/harness/fleet.ts'
-import { Repository } from '../../../../test/harness/repository.ts'
+import { until } from '../../../harness/fleet.ts'
+import { Repository } from '../../../harness/repository.ts'
 
 export interface Deployed {
   seconds: number

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { aligned } from '../../../../sim/runs/statistics.ts'
-import { freePort } from '../../../../test/harness/free-port.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import { BenchApplication, type Deployed, run, timed } from './application.ts'
 
 const TARGET = 8

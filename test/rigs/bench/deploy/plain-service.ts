@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { freePort } from '../../../../test/harness/free-port.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import { type Deployed, run, timed } from './application.ts'
 
 const POLL_MS = 20

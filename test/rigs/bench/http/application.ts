@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { TillFleet } from '../../../../test/harness/till-fleet.ts'
+import { TillFleet } from '../../../harness/till-fleet.ts'
 
 /** @param program the launcher of the peer, if it is that of another commit */
 export async function startApplication(

@@ -13,8 +13,8 @@ import { writeRollback } from '../../../../node/authoring/pack/rollback/rollback
 import { familyOf, unlessGone } from '../../../../node/base/os/processes.ts'
 import type { Client } from '../../../../node/index.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
-import { allAt, type Daemon, LiveFleet, until } from '../../../../test/harness/fleet.ts'
-import { FAR } from '../../../../test/src/upgrade/fleet.ts'
+import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
+import { FAR } from '../../../src/upgrade/fleet.ts'
 import { nodeStartMs } from '../../demo/measure.ts'
 import { type CallHeap, Clients, unixMs } from './clients.ts'
 

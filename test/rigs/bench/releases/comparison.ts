@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { unlessCode } from '../../../../src/error-codes.ts'
-import type { ReleaseFleet } from '../../../../test/harness/release-fleet.ts'
-import { removeDirectory } from '../../../../test/harness/removal.ts'
+import type { ReleaseFleet } from '../../../harness/release-fleet.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 
 /** A download has finished once nothing has been sent for this long. */
 const QUIET_MS = 3000

@@ -1,13 +1,8 @@
 /** Upgrades a new cluster from etcd 3.3 to 3.4 in each round, once by hand and once by peers, while a client is pinned to each member. */
 import { setTimeout as delay } from 'node:timers/promises'
-import {
-  assertNothingLost,
-  findLeader,
-  untilAnswering,
-  untilWritten
-} from '../../../../test/examples/servers/operator.ts'
-import type { Site } from '../../../../test/examples/servers/site.ts'
-import { ETCD } from '../../../../test/examples/servers/systems.ts'
+import { assertNothingLost, findLeader, untilAnswering, untilWritten } from '../../../examples/servers/operator.ts'
+import type { Site } from '../../../examples/servers/site.ts'
+import { ETCD } from '../../../examples/servers/systems.ts'
 import { median } from '../../demo/report.ts'
 import { spreadOf } from '../calls/alternating.ts'
 import { atMost, type Row } from '../calls/table.ts'

@@ -1,8 +1,8 @@
 /** Compares the `ports` of a peer with HAProxy in TCP mode. Both get the same traffic in turn: small requests to Redis, and a download. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Site } from '../../../../test/examples/servers/site.ts'
-import { REDIS } from '../../../../test/examples/servers/systems.ts'
+import type { Site } from '../../../examples/servers/site.ts'
+import { REDIS } from '../../../examples/servers/systems.ts'
 import { spentUs, spreadOf } from '../calls/alternating.ts'
 import { atLeast, type Row } from '../calls/table.ts'
 import { type Size, withSite } from './restarts.ts'

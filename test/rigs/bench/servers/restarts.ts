@@ -5,9 +5,9 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, linkSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Member, Site } from '../../../../test/examples/servers/site.ts'
-import type { System } from '../../../../test/examples/servers/systems.ts'
-import type { Write } from '../../../../test/examples/servers/writer.ts'
+import { type Member, Site } from '../../../examples/servers/site.ts'
+import type { System } from '../../../examples/servers/systems.ts'
+import type { Write } from '../../../examples/servers/writer.ts'
 
 export interface Size {
   rounds: number

@@ -2,7 +2,7 @@
 
 import { cpSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { Repository } from '../../../../test/harness/repository.ts'
+import { Repository } from '../../../harness/repository.ts'
 import { writeCode } from './code.ts'
 import type { Application, Change, Defect, Habits } from './episode.ts'
 import { hostName, SECRETS_FILE } from './hosts.ts'

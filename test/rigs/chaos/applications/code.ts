@@ -1,6 +1,6 @@
 /** Writes the files by which the commits of an application differ, in the ways that an incremental installer could get wrong. */
 import { chmodSync, rmSync, symlinkSync } from 'node:fs'
-import type { Repository } from '../../../../test/harness/repository.ts'
+import type { Repository } from '../../../harness/repository.ts'
 
 /** Each of these makes an application count as large (SPEC Y43). */
 const BALLAST_BYTES = 8 * 2 ** 20

@@ -1,5 +1,5 @@
 /** Judges for one application on one host that the installed tree equals the commit. git says what the commit has. */
-import type { Repository } from '../../../../test/harness/repository.ts'
+import type { Repository } from '../../../harness/repository.ts'
 import type { Breach } from '../breach.ts'
 
 /** The mode, the type and the hash of each file, as `git ls-tree` prints them. */

@@ -4,7 +4,7 @@
  */
 import { lstatSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { Repository } from '../../../../test/harness/repository.ts'
+import { Repository } from '../../../harness/repository.ts'
 import type { Breach } from '../breach.ts'
 import type { Application } from './episode.ts'
 

@@ -5,8 +5,8 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { Audit, outagesOf, runs, type Seen, type Stretch } from '../../../../test/harness/audit.ts'
-import { Daemons } from '../../../../test/harness/daemons.ts'
+import { Audit, outagesOf, runs, type Seen, type Stretch } from '../../../harness/audit.ts'
+import { Daemons } from '../../../harness/daemons.ts'
 import { Operator } from '../operator.ts'
 import { sentence } from '../sentence.ts'
 

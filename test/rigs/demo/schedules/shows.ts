@@ -1,6 +1,6 @@
 /** `scripts/demo --schedule`: for each schedule the line that an author writes, and how it is found out whether it held. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { mostAtOnce, now, runs, type Seen } from '../../../../test/harness/audit.ts'
+import { mostAtOnce, now, runs, type Seen } from '../../../harness/audit.ts'
 import { CounterReleases } from './counter-releases.ts'
 
 export interface Finding {

@@ -4,7 +4,7 @@
  */
 import { type Client, type Credentials, createClient } from '../../../../node/client.ts'
 import { Generator } from '../../../../src/prng.ts'
-import { type Key, Load } from '../../../../test/harness/load.ts'
+import { type Key, Load } from '../../../harness/load.ts'
 import { store, type Version } from '../../demo/clients.ts'
 
 const PAUSE_MS = 1_500

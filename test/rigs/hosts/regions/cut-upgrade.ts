@@ -1,9 +1,9 @@
 /** An incompatible upgrade of the key-value example under load, during which the last region is cut off. */
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { mostAtOnce, now, type Stretch } from '../../../../test/harness/audit.ts'
-import { allAt, type Daemon } from '../../../../test/harness/fleet.ts'
-import { Worker } from '../../../../test/harness/worker.ts'
+import { mostAtOnce, now, type Stretch } from '../../../harness/audit.ts'
+import { allAt, type Daemon } from '../../../harness/fleet.ts'
+import { Worker } from '../../../harness/worker.ts'
 import type { ClientsReport } from './clients.ts'
 import { seconds } from './real-spread.ts'
 import type { Region, RegionalFleet } from './regional-fleet.ts'

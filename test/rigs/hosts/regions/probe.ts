@@ -1,5 +1,5 @@
 /** Is loaded into each peer, and writes the moments of its roll-outs to its log. Polling would add traffic, and cannot pass NAT. */
-import { Observer } from '../../../../test/harness/observer.ts'
+import { Observer } from '../../../harness/observer.ts'
 
 const FLUSH_MS = 250
 /** Pino's log level for information. */

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { writeUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
-import { ballast, type MadeUpgrade, makeUpgrade, muchLater } from '../../../../test/harness/sized-upgrades.ts'
+import { ballast, type MadeUpgrade, makeUpgrade, muchLater } from '../../../harness/sized-upgrades.ts'
 import type { RegionalFleet } from './regional-fleet.ts'
 
 /** The fleet is idle for this long before each bundle. */

@@ -1,5 +1,5 @@
 /** `scripts/hosts --on regions`: an upgrade over long-distance links, and a comparison of their downloads with the simulator. */
-import { installLineTools } from '../../../../test/harness/line.ts'
+import { installLineTools } from '../../../harness/line.ts'
 import type { Order } from '../site.ts'
 import { Checks } from '../verdict.ts'
 import { CutUpgrade } from './cut-upgrade.ts'
