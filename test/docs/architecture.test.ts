@@ -26,10 +26,10 @@ function listFolders(parent: string): string[] {
 describe('docs/internals/architecture.md', () => {
   const page = read('docs/internals/architecture.md')
 
-  it('opens with four paths, in which each step names a declaration', () => {
-    const opening = page.split(/^## /m)[1]!
-    assert.equal(opening.match(/^1\. /gm)?.length, 4)
-    const unchecked = opening.match(/^\d\. .*/gm)!.filter((step) => step.match(MENTION) === null)
+  it('each step of the four paths names a declaration', () => {
+    const paths = page.split(/^## /m).find((section) => section.startsWith('Four paths'))!
+    assert.equal(paths.match(/^1\. /gm)?.length, 4)
+    const unchecked = paths.match(/^\d\. .*/gm)!.filter((step) => step.match(MENTION) === null)
     assert.deepEqual(unchecked, [])
   })
 
@@ -42,30 +42,19 @@ describe('docs/internals/architecture.md', () => {
 
   it('a table of the roles of folders has a row for each folder of its parent', () => {
     const tables = page.match(/^\| Folder \| Role \|\n(\|.*\n)+/gm)!
-    for (const parent of ['src/overlay/rollout', 'src/spec', 'node/peer/daemon']) {
+    for (const parent of ['node/peer', 'node/platform']) {
       const table = tables.find((text) => text.includes(`---|\n| \`${parent}/`)) ?? ''
       const rows = [...table.matchAll(/^\| `[\w/]+\/([\w-]+)` \|/gm)].map(([, name]) => name)
       assert.deepEqual(rows.sort(), listFolders(parent).sort(), parent)
     }
   })
 
-  it('the places where code runs name every folder of node', () => {
-    const [places] = /^### The five places where code runs\n[\s\S]*?^Four large folders/m.exec(page)!
-    const missing = listFolders('node').filter((name) => !places.includes(`\`${name}\``))
-    assert.deepEqual(missing, [])
-  })
-
-  it('the table of subfolders names every subfolder', () => {
-    const [table] = /^\| Folder \| Subfolders \|\n(\|.*\n)+/m.exec(page)!
-    const rows = [...table.matchAll(/^\| `(.+?)` \| (.*)/gm)]
-    assert.equal(rows.length, 4)
-    const missing = rows.flatMap(([, parent, text]) =>
-      listFolders(parent!)
-        .filter((name) => !text!.includes(`\`${name}\``))
-        .map((name) => `${parent}/${name}`)
-    )
-    assert.deepEqual(missing, [])
-  })
+  for (const parent of ['src', 'node'])
+    it(`the tree names every folder of ${parent}`, () => {
+      const [branch] = new RegExp(`^${parent}/.*\n(  .*\n)+`, 'm').exec(page)!
+      const names = [...branch.matchAll(/^ {2}([\w-]+)\//gm)].map(([, name]) => name)
+      assert.deepEqual(names.sort(), listFolders(parent).sort())
+    })
 
   it('the files that the page places in a folder are in that folder', () => {
     const lists = [...page.matchAll(/((?:`[\w/-]+\.ts`(?:, | and )?)+) in `([\w-]+\/[\w/-]+)`/g)]
