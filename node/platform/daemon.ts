@@ -38,7 +38,7 @@ export async function startConfigured(
 }
 
 const attachPlatform: AttachPlatform = (below, site, objects) => {
-  const { options, host, upcalls, annex, settings, problems } = below
+  const { options, host, upcalls, annex, settings } = below
   const spareCode = spareCodeOf(join(options.data, 'host'), host)
   const applications = new Applications(below, { ...site, spareCode }, (object) => objects().serving(object))
   const servers = new Servers(below)
@@ -56,6 +56,7 @@ const attachPlatform: AttachPlatform = (below, site, objects) => {
       return stateGuard.stopMs
     },
     activityOf: (object) => stateGuard.watchOf(object).activity,
+    problems: () => [...servers.problems(), ...stateGuard.problems()],
     listFindings: () => rehearsals.details(),
     onComposed: (listeners) => {
       const composed = { ...below, objects: objects() }
@@ -71,8 +72,6 @@ const attachPlatform: AttachPlatform = (below, site, objects) => {
       upcalls.on('settled', () => adoptions.onSettled())
       settings.add(() => adoptions.problems())
 
-      problems.add(() => stateGuard.problems())
-      problems.add(() => servers.problems())
       publishPatches({ ...composed, servers })
     },
     onStarted: () => stopTasks.push(watchTurns({ ...below, stateGuard }), stateGuard.start()),
@@ -81,9 +80,7 @@ const attachPlatform: AttachPlatform = (below, site, objects) => {
       adoptions.close()
       for (const stop of stopTasks) stop()
     },
-    stop: (boundMs, closeObjects) => {
-      const stop = () => Promise.all([rehearsals.close(), applications.close(closeObjects())])
-      return applications.finishCommands(boundMs)?.then(stop) ?? stop()
-    }
+    finishCommands: (boundMs) => applications.finishCommands(boundMs),
+    close: (objectsClosed) => Promise.all([rehearsals.close(), applications.close(objectsClosed)])
   }
 }

@@ -10,6 +10,7 @@ describe('the paths that hosts know', () => {
     const files = globSync(join(ROOT, 'scripts/deploy/**'), { withFileTypes: true }).filter((one) => one.isFile())
     const text = files.map(({ parentPath, name }) => readFileSync(join(parentPath, name), 'utf8')).join('\n')
     const named = [...text.matchAll(/dist\/node\/([\w/-]+)\.js/g)].map(([, path]) => path)
+    assert.equal(named.length, text.match(/\/[\w-]+\.js\b/g)!.length, 'a script names a module by another prefix')
     assert.deepEqual([...new Set(named)].sort(), Object.keys(RELEASED_PATHS).sort())
   })
 

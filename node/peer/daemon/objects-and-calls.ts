@@ -139,7 +139,8 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
     stopObjects: () => {
       operatorCalls.close()
       attributed.close()
-      stopped ??= platform.stop(STOP_MS, () => Promise.all([objects.close(STOP_MS), callerSideCalls.close()]))
+      const stop = () => Promise.all([platform.close(objects.close(STOP_MS)), callerSideCalls.close()])
+      stopped ??= platform.finishCommands(STOP_MS)?.then(stop) ?? stop()
       return stopped
     }
   }

@@ -16,26 +16,30 @@ import type { LineageVersion, Schema } from '../../../../src/upgrade/version-sch
 import { pairsIn } from '../../../base/http/framing.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
+import type { Router } from '../../calls/router.ts'
 import { removedError } from '../../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute } from '../../gateway/passthrough.ts'
 import type { Monitors } from '../monitors.ts'
-import type { ObjectsAndCalls } from '../objects-and-calls.ts'
-import type { Platform, ReturningService } from '../platform.ts'
+import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
+import type { ApplicationRequests, ReturningService } from '../platform-requests.ts'
 import type { RunningCore } from '../running-core.ts'
 import { tapRequest } from '../sampling/proxy-sampling.ts'
 import { serveInProcess } from './in-process-upstream.ts'
+import type { IncomingCalls } from './incoming-calls.ts'
 import type { Running } from './object-service.ts'
+import type { ServedCalls } from './served-calls.ts'
 import { candidates, isRemoved } from './service-directory.ts'
 
 /** How long to wait at most for a process that keeps failing and for a simulation object to start, in milliseconds. */
 const RESTART_MS = 5_000
 const SIMULATE_MS = 30_000
 
-export interface HttpRoutesInit
-  extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
-    Pick<Monitors, 'conflict'>,
-    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
-  applications: Pick<Platform['applications'], 'findAsset' | 'isOverlapping'>
+export interface HttpRoutesInit extends Pick<RunningCore, 'core' | 'changes' | 'post'>, Pick<Monitors, 'conflict'> {
+  objects: ObjectSupervisor
+  incomingCalls: IncomingCalls
+  router: Router
+  served: ServedCalls
+  applications: Pick<ApplicationRequests, 'findAsset' | 'isOverlapping'>
   /** For each object whose adoption is being undone, the service that is taking the data back. */
   returning: ReadonlyMap<string, ReturningService>
 }

@@ -59,6 +59,7 @@ export function connectReports(below: Below): LostPeers {
     isUnconfined: below.sandbox.bwrap === null || undefined
   }))
   annex.addFields(() => ({ mayBeOffMs: below.settings.followed.mayBeOffMs ?? undefined }))
+  problems.add(() => below.platform.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)
 

@@ -14,7 +14,7 @@ import type {
   StopCause,
   Versions
 } from '../../../peer/daemon/objects/extension.ts'
-import type { FindAsset } from '../../../peer/daemon/platform.ts'
+import type { FindAsset } from '../../../peer/daemon/platform-requests.ts'
 import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import { ApplicationAttempt, type ApplicationAttemptInit } from './application-attempt.ts'
 import { TunnelledAssets } from './assets/tunnelled-assets.ts'

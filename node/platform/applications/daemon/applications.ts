@@ -6,7 +6,7 @@ import { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directo
 import type { ObjectExtension } from '../../../peer/daemon/objects/extension.ts'
 import type { PreviousState } from '../../../peer/daemon/objects/previous-states.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
-import type { ApplicationRequests, FindAsset } from '../../../peer/daemon/platform.ts'
+import type { ApplicationRequests, FindAsset } from '../../../peer/daemon/platform-requests.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import type { StrayFiles, StrayRules } from '../../../peer/process-protocol/stray-files.ts'
@@ -143,7 +143,7 @@ export class Applications implements ApplicationRequests {
   }
 
   /** @param objectsClosed ends the tasks, whose callers stay connected until then to get their results */
-  async close(objectsClosed: Promise<unknown>): Promise<void> {
+  async close(objectsClosed: Promise<void>): Promise<void> {
     this.#provisions.close()
     await Promise.all([objectsClosed.finally(() => this.#taskServer.close()), this.#assets.close()])
   }

@@ -1,6 +1,6 @@
 /** Decides whether an asset replaces the response of an application, and sends it (SPEC Y42). */
 
-import type { Replace } from '../../../../peer/daemon/platform.ts'
+import type { Replace } from '../../../../peer/daemon/platform-requests.ts'
 import { readRequestedPath } from '../../assets/asset-paths.ts'
 import { showsLack } from '../../assets/lacked-assets.ts'
 import type { AssetStore } from './asset-store.ts'

@@ -20,7 +20,7 @@ import type { LineageVersion } from '../../../../../src/upgrade/version-schema.t
 import { lacksSpace } from '../../../../base/os/system-errors.ts'
 import { completedRollback, ROLLBACK_MANIFEST } from '../../../../peer/bundles/rollback.ts'
 import { isDamage } from '../../../../peer/daemon/bundle-effects.ts'
-import type { FindAsset } from '../../../../peer/daemon/platform.ts'
+import type { FindAsset } from '../../../../peer/daemon/platform-requests.ts'
 import type { Resources } from '../../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../../peer/daemon/running-core.ts'
 import { type AssetSearch, searchAsset } from './asset-search.ts'

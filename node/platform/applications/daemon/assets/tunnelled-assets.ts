@@ -8,7 +8,7 @@ import type { Value } from '../../../../../src/versions/author-api.ts'
 import { Encoded } from '../../../../base/encoding/encoded-value.ts'
 import type { Answer, HttpTunnels, Step } from '../../../../base/http/tunnel.ts'
 import { fieldsOf, isHeaders } from '../../../../peer/daemon/calls/tunnelled-requests.ts'
-import type { FindAsset } from '../../../../peer/daemon/platform.ts'
+import type { FindAsset } from '../../../../peer/daemon/platform-requests.ts'
 import type { HostCall, Outward } from '../../../../peer/process-protocol/host.ts'
 
 type Send = (call: HostCall) => Promise<Encoded>

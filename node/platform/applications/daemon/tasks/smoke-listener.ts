@@ -7,7 +7,7 @@ import { CallError } from '../../../../../src/errors.ts'
 import { pairsIn } from '../../../../base/http/framing.ts'
 import { serveInProcess } from '../../../../peer/daemon/calls/in-process-upstream.ts'
 import type { Running } from '../../../../peer/daemon/calls/object-service.ts'
-import type { FindAsset } from '../../../../peer/daemon/platform.ts'
+import type { FindAsset } from '../../../../peer/daemon/platform-requests.ts'
 import type { RunningCore } from '../../../../peer/daemon/running-core.ts'
 import {
   ProxyConnection,
