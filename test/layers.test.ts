@@ -58,6 +58,7 @@ const LAYERS = {
     'node/platform/servers/root-agent',
     'node/platform/servers',
     'node/platform/hosts/patching',
+    'node/platform/hosts/ssh',
     'node/platform/hosts',
     'node/platform/hosts/daemon',
     'node/platform/adoption',

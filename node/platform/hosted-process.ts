@@ -21,12 +21,12 @@ serveDaemon({
   applications: APPLICATION_STEPS,
   beforeImport: offerRuntime,
   startCommand: async (request, daemon) =>
-    (await import('./applications/sandbox/commands/command-runner.ts')).startCommand(request, daemon),
+    (await import('./applications/sandbox/tasks-and-workers/command-runner.ts')).startCommand(request, daemon),
   compile: () =>
     Promise.all([
       import('./applications/sandbox/peer-runtime.ts'),
       import('./applications/sandbox/stale-files.ts'),
-      import('./applications/sandbox/commands/command-runner.ts'),
+      import('./applications/sandbox/tasks-and-workers/command-runner.ts'),
       import('./applications/sandbox/unsaved-files.ts'),
       import('./applications/sandbox/lasting-strays.ts'),
       import('./applications/sandbox/parked-state.ts')

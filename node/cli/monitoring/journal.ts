@@ -5,7 +5,7 @@ import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { OutputLine } from '../../peer/processes/output-log.ts'
-import { awaitProgram, type Source, toSource } from '../../platform/hosts/ssh.ts'
+import { awaitProgram, type Source, toSource } from '../../platform/hosts/ssh/ssh.ts'
 
 /** Runs a shell script on the host of a peer. */
 export type RunScript = (script: string) => Source

@@ -152,7 +152,7 @@ async function findJournalHost({ host, data, context }: LogsOptions, name: strin
   const fleet = await findContext(context)
   if (data !== undefined || fleet?.hosts.some((one) => one.name === host && one.ssh === undefined)) return undefined
   const [{ Ssh }, { findDestination }] = await Promise.all([
-    import('../../platform/hosts/ssh.ts'),
+    import('../../platform/hosts/ssh/ssh.ts'),
     import('./remote-logs.ts')
   ])
   const ssh = new Ssh(findDestination(fleet, host, name))

@@ -7,7 +7,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import { HIDE_CHECKS, type LineSelection, type OutputLine } from '../../peer/processes/output-log.ts'
-import { Ssh } from '../../platform/hosts/ssh.ts'
+import { Ssh } from '../../platform/hosts/ssh/ssh.ts'
 import type { FleetContext } from '../context/context-file.ts'
 
 /**

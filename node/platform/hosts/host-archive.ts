@@ -18,7 +18,7 @@ import { removeTree } from '../../base/files/removed-trees.ts'
 import { withTemporaryDirectory, withUnfinishedFile } from '../../base/files/temporary-directories.ts'
 import { unwritable } from '../../base/os/system-errors.ts'
 import { IS_BUILT, PACKAGE_DIRECTORY } from '../../base/startup/package.ts'
-import { awaitProgram } from './ssh.ts'
+import { awaitProgram } from './ssh/ssh.ts'
 
 export type Architecture = 'x64' | 'arm64'
 

@@ -1,6 +1,6 @@
 /** Runs the steps of `scripts/deploy/replace.sh`, which look at what a host has, and copy its secrets to another host (SPEC C67). */
 import { Facts, scriptOf } from './remote-host.ts'
-import type { Ssh } from './ssh.ts'
+import type { Ssh } from './ssh/ssh.ts'
 
 type ProbeKind =
   | 'readable'

@@ -10,7 +10,7 @@ import { quoteWords } from '../../../src/shell-words.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { PACKAGE_DIRECTORY } from '../../base/startup/package.ts'
 import type { Configuration } from '../../peer/config/settings.ts'
-import { type Input, type Source, Ssh } from './ssh.ts'
+import { type Input, type Source, Ssh } from './ssh/ssh.ts'
 import { findOwnPackages, parseCandidates } from './unit-packages.ts'
 
 export const CONFIGURATION_FILE = '/etc/upstart-peer/peer.yaml'

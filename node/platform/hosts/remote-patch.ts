@@ -3,7 +3,7 @@ import type { PatchTimer } from '../../../src/overlay/protocol/annex-reports.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { PatchProgress, Survey } from './patching/patch-steps.ts'
 import { Facts, scriptOf, type TurnResult } from './remote-host.ts'
-import { Ssh } from './ssh.ts'
+import { Ssh } from './ssh/ssh.ts'
 
 export const PATCH_LOG = '/var/lib/upstart-patch/log'
 /** How long one connection waits for the end of a job. */

@@ -6,7 +6,7 @@ import { listMountsAbove, type Mount, parseMounts } from '../../base/os/mount-ta
 import { findOwnPath } from '../../peer/processes/volumes/own-directories.ts'
 import { describeError, describeOwn, HANGING, type VolumeFault } from '../../peer/processes/volumes/volume-faults.ts'
 import { Facts, scriptOf } from './remote-host.ts'
-import type { Ssh } from './ssh.ts'
+import type { Ssh } from './ssh/ssh.ts'
 
 export interface RemoteVolume {
   directory: string

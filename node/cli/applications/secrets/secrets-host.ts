@@ -15,7 +15,7 @@ import { listInvalidVariables, locateSecrets, parseVariables } from '../../../li
 import type { Configuration } from '../../../peer/config/settings.ts'
 import { editConfiguration } from '../../../platform/hosts/host-settings.ts'
 import { Facts, RemoteHost, scriptOf } from '../../../platform/hosts/remote-host.ts'
-import { awaitProgram, Ssh } from '../../../platform/hosts/ssh.ts'
+import { awaitProgram, Ssh } from '../../../platform/hosts/ssh/ssh.ts'
 import { type FleetContext, type FleetHost, peerOfHost } from '../../context/context-file.ts'
 import { LocalPeer } from '../../practice/local-peer.ts'
 

@@ -9,7 +9,7 @@ import { openStandardInput } from '../../../base/os/shared-descriptors.ts'
 import { unreadable } from '../../../base/os/system-errors.ts'
 import { asPeer } from '../../../peer/store/adoption-directory.ts'
 import { holdSocketPath } from '../../../platform/applications/daemon/tasks/task-protocol.ts'
-import { Ssh } from '../../../platform/hosts/ssh.ts'
+import { Ssh } from '../../../platform/hosts/ssh/ssh.ts'
 
 export interface PeerLink {
   stream: Duplex

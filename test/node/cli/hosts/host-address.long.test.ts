@@ -5,7 +5,7 @@ import { mock } from 'node:test'
 import { parse, stringify } from 'yaml'
 import { FleetContext } from '../../../../node/cli/context/context-file.ts'
 import { type HostState, RemoteHost } from '../../../../node/platform/hosts/remote-host.ts'
-import { Ssh } from '../../../../node/platform/hosts/ssh.ts'
+import { Ssh } from '../../../../node/platform/hosts/ssh/ssh.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { ContextFleet } from '../context-fleet.ts'
 

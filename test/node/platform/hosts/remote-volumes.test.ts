@@ -9,7 +9,7 @@ import {
   inspectVolume,
   type RemoteVolume
 } from '../../../../node/platform/hosts/remote-volumes.ts'
-import { Ssh } from '../../../../node/platform/hosts/ssh.ts'
+import { Ssh } from '../../../../node/platform/hosts/ssh/ssh.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { StandInHosts } from './stand-in-hosts.ts'
 

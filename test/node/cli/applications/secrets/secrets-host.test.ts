@@ -15,7 +15,7 @@ import { openSecretsHost, type SecretsHost } from '../../../../../node/cli/appli
 import type { FleetContext } from '../../../../../node/cli/context/context-file.ts'
 import { isOrderMarked } from '../../../../../node/platform/hosts/daemon/secrets-orders.ts'
 import { scriptOf } from '../../../../../node/platform/hosts/remote-host.ts'
-import { Ssh } from '../../../../../node/platform/hosts/ssh.ts'
+import { Ssh } from '../../../../../node/platform/hosts/ssh/ssh.ts'
 import { isManagedSecrets } from '../../../../../src/upgrade/managed-secrets.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { StandInHosts } from '../../../platform/hosts/stand-in-hosts.ts'

@@ -9,10 +9,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
-import { MarkedOutput } from '../../../../node/platform/hosts/marked-output.ts'
-import { RemoteHost } from '../../../../node/platform/hosts/remote-host.ts'
-import { Ssh } from '../../../../node/platform/hosts/ssh.ts'
-import { quoteWords } from '../../../../src/shell-words.ts'
+import { RemoteHost } from '../../../../../node/platform/hosts/remote-host.ts'
+import { MarkedOutput } from '../../../../../node/platform/hosts/ssh/marked-output.ts'
+import { Ssh } from '../../../../../node/platform/hosts/ssh/ssh.ts'
+import { quoteWords } from '../../../../../src/shell-words.ts'
 
 /** The destination selects how the login behaves. */
 const SSH = `while [ "$1" != -- ]; do shift; done

@@ -5,11 +5,11 @@ import { once } from 'node:events'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { until } from '../../../harness/fleet.ts'
-import { freePort } from '../../../harness/free-port.ts'
+import { until } from '../../../../harness/fleet.ts'
+import { freePort } from '../../../../harness/free-port.ts'
 
 const SSHD = '/usr/sbin/sshd'
-const MODULE = new URL('../../../../node/platform/hosts/ssh.ts', import.meta.url)
+const MODULE = new URL('../../../../../node/platform/hosts/ssh/ssh.ts', import.meta.url)
 const COMMAND_MS = 100_000
 const STEPS = `await Promise.all([1, 2, 3].map(() => new Ssh('web').run('waiting', 'true')))
 for (let at = 0; at < 4; at++) await new Ssh('web', true).run('waiting', 'true')
