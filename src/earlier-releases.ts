@@ -20,7 +20,8 @@ export const EARLIER_RELEASES = [
   { name: '0.6.0-5b01b704', overlay: '1.2.0' },
   { name: '0.7.0-f8973a7f', overlay: '1.3.0' },
   { name: '0.8.0-4f8e6b3e', overlay: '1.3.0' },
-  { name: '0.9.0-1ddd5fb0', overlay: '1.3.0' }
+  { name: '0.9.0-1ddd5fb0', overlay: '1.3.0' },
+  { name: '0.10.0-6dd32237', overlay: '1.3.0' }
 ] as const
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */

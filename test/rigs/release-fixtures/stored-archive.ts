@@ -14,7 +14,7 @@ const WINDOW_LOG = 27
 
 function compress(tar: Uint8Array, fixture: string, archive: Archive): void {
   const params = {
-    [constants.ZSTD_c_compressionLevel]: 15,
+    [constants.ZSTD_c_compressionLevel]: 19,
     [constants.ZSTD_c_windowLog]: WINDOW_LOG,
     [constants.ZSTD_c_enableLongDistanceMatching]: 1
   }

@@ -16,6 +16,7 @@ import { ROLLBACK } from '../../../test/node/cli/authoring/sets-rollback.ts'
 import { storeBakery } from './bakery.ts'
 import { storeCluster } from './cluster.ts'
 import { storeDesk } from './desk.ts'
+import { storeFerry } from './ferry.ts'
 import { storeJournal } from './journal.ts'
 import { storeKiosk } from './kiosk.ts'
 import { storeLedger } from './ledger.ts'
@@ -242,5 +243,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeKiosk(place, join(sources, 'programs/kiosk'))
   await storeMarket(place, join(sources, 'programs/market'))
   await storeBakery(place, join(sources, 'programs/bakery'))
+  await storeFerry(place, join(sources, 'programs/ferry'))
   await storeVerdicts(place)
 }

@@ -277,8 +277,8 @@ for (const name of releases) {
       assert.equal(found.answers[1], 'hello')
       assert.deepEqual(found.errors, ['NoSuchMethod', 'Usage'])
       assertFields(found.status, release.answer('status'), 'status')
-      // In every release, only the command adds the standings to the history.
-      const { standings, ...history } = release.answer('history')
+      // In every release, only the command adds the standings and the kept releases to the history.
+      const { standings, returnable, ...history } = release.answer('history')
       assertFields(found.history, history, 'history')
       const id = await peerId(release.present, 'p5')
       await release.upstart('admit', id, '--sign', 'admission', '-o', 'p5.ticket')
