@@ -1,4 +1,4 @@
-/** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze.ts` recorded (SPEC J3). */
+/** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze` recorded (SPEC J3). */
 
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'

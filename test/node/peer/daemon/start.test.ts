@@ -47,7 +47,7 @@ describe('the modules that are loaded at startup', () => {
     await exit
     const loaded = await assertFew('daemon', 100)
     assert.ok(!loaded.some((url) => url.endsWith('/daemon/daemon.ts')), 'the prebuilt daemon was not used')
-    await assertFew('status', 230)
+    await assertFew('status', 240)
   })
 
   it('the command line starts for a user without a home directory', async () => {
@@ -71,7 +71,7 @@ describe('the modules that are loaded at startup', () => {
     // The process reads its pipe once everything is loaded, and exits when the pipe closes.
     ;(child.stdio[3] as Duplex).end()
     await exit
-    const loaded = await assertFew('hosted', 60)
+    const loaded = await assertFew('hosted', 65)
     assert.deepEqual(
       loaded.filter((url) => url.includes('zod')),
       []

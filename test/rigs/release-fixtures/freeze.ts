@@ -1,6 +1,6 @@
 /**
  * Freezes the release at a commit into `test/fixtures/releases`, where compatibility tests compare later releases with it (SPEC
- * J3). Usage: `node scripts/freeze.ts COMMIT NAME`
+ * J3). Usage: `scripts/freeze COMMIT NAME`
  *
  * `package.tar.zst` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
  * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
@@ -12,13 +12,13 @@ import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { store } from '../test/rigs/release-fixtures/stored.ts'
-import { packPackage, packStored } from '../test/rigs/release-fixtures/stored-archive.ts'
+import { store } from './stored.ts'
+import { packPackage, packStored } from './stored-archive.ts'
 
 const [commit, name] = process.argv.slice(2)
-if (commit === undefined || name === undefined) throw new Error('usage: node scripts/freeze.ts COMMIT NAME')
+if (commit === undefined || name === undefined) throw new Error('usage: scripts/freeze COMMIT NAME')
 
-process.chdir(join(import.meta.dirname, '..'))
+process.chdir(join(import.meta.dirname, '../../..'))
 const directory = mkdtempSync(join(tmpdir(), 'freeze-'))
 const sources = join(directory, 'sources')
 const release = resolve('test/fixtures/releases', name)
