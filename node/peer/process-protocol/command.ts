@@ -1,5 +1,6 @@
 /** The interface for a command that runs in the environment of an application's version, in a hosted process of its own (SPEC Y37). */
 
+import type { Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 
