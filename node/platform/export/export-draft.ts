@@ -75,10 +75,6 @@ export class ExportDraft {
     if (!isDeepStrictEqual(classes, before?.classes)) this.saveProgress()
   }
 
-  portOf(className: string, version: number): number | undefined {
-    return this.#progress?.ports[`${className}@${version}`]
-  }
-
   /** Records which files have been copied, so that a later run can skip them instead of comparing their contents. */
   saveProgress(): void {
     if (this.#progress === undefined) return
