@@ -4,11 +4,11 @@
  */
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
-import { hashSchema, versionSchema } from '../../../src/names.ts'
+import { hashSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
-import { MAX_EARLIER_IRREVERSIBLE, RECORD_FILE } from '../../peer/bundles/release-record.ts'
+import { RECORD_FILE, rollbackFactsSchema } from '../../peer/bundles/release-record.ts'
 import { type RemoteUpgrade, readBundledFile } from '../../peer/bundles/remote-upgrade.ts'
 
 const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
@@ -53,14 +53,7 @@ const recordSchema = z.object({
   /** The paths of the adapters in the application's directory. */
   past: z.string().optional(),
   future: z.string().optional(),
-  /** If the release is a correction, the number of the first faulty version. */
-  corrects: versionSchema.optional(),
-  /** The number of the first version that the release supersedes. */
-  supersedes: versionSchema.optional(),
-  /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
-  irreversible: versionSchema.optional(),
-  /** The other such releases, oldest first. It is missing if there are none, or if upstart-peer 0.9.0 or earlier packed the release. */
-  earlierIrreversible: z.array(versionSchema).max(MAX_EARLIER_IRREVERSIBLE).optional()
+  ...rollbackFactsSchema.shape
 })
 
 export type ReleaseRecord = z.infer<typeof recordSchema>

@@ -12,10 +12,14 @@ export const RECORD_FILE = '+release.json'
 /** It is far more than the releases that a fleet can keep. */
 export const MAX_EARLIER_IRREVERSIBLE = 64
 
-const rollbackFactsSchema = z.object({
+export const rollbackFactsSchema = z.object({
+  /** If the release is a correction, the number of the first faulty version. */
   corrects: versionSchema.optional(),
+  /** The number of the first version that the release supersedes. */
   supersedes: versionSchema.optional(),
+  /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible: versionSchema.optional(),
+  /** The other such releases, oldest first. It is missing if there are none, or if upstart-peer 0.9.0 or earlier packed the release. */
   earlierIrreversible: z.array(versionSchema).max(MAX_EARLIER_IRREVERSIBLE).optional()
 })
 
