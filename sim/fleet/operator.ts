@@ -5,8 +5,7 @@
 
 import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
-import type { Statement, StatementBody } from '../../src/statements/statement.ts'
-import { finishTarget } from '../../src/statements/statement.ts'
+import { finishTarget, type Statement, type StatementBody } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { formatElapsed } from '../format.ts'
 import { listedPeer, membersOf } from '../inventory.ts'

@@ -4,8 +4,7 @@
  */
 
 import { Generator } from '../../src/prng.ts'
-import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
-import { MILLION } from '../../src/schedule/schedule.ts'
+import { type Condition, MILLION, type Schedule } from '../../src/schedule/schedule.ts'
 import { peerName } from '../names.ts'
 import type { Action, Fault, PausedOf } from '../scenario.ts'
 import { laterUpgrades, REGIONS } from './schedules.ts'

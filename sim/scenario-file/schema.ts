@@ -4,8 +4,7 @@
  */
 import { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
-import type { FieldPath } from '../../src/field-issues.ts'
-import { show } from '../../src/field-issues.ts'
+import { type FieldPath, show } from '../../src/field-issues.ts'
 import { MAX_LOCK_MS } from '../../src/overlay/rollout/scheduling/upgrade-locks.ts'
 import { dailyWindow, windowError } from '../../src/schedule/window.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'

@@ -8,8 +8,7 @@
  */
 
 import { setBounded } from '../caches.ts'
-import type { AnnexDocument } from '../canonical-json.ts'
-import { decode, encode, sha256 } from '../canonical-json.ts'
+import { type AnnexDocument, decode, encode, sha256 } from '../canonical-json.ts'
 import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import type { Directive, Statement, StatementBody } from '../statements/statement.ts'
 import type { Entry } from '../upgrade/manifest.ts'

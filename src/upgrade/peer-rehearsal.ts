@@ -3,8 +3,7 @@
  * is gossiped, so it contains only counts and names, and never a request, a value or the output of a service.
  */
 import { z } from 'zod'
-import type { AnnexDocument } from '../canonical-json.ts'
-import { sha256 } from '../canonical-json.ts'
+import { type AnnexDocument, sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
 import { countSchema, hashSchema, versionSchema } from '../names.ts'
 

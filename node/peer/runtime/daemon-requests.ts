@@ -23,8 +23,7 @@ import {
   type ObjectPlan,
   type TransformPlan
 } from '../process-protocol/host.ts'
-import type { Handlers } from '../process-protocol/ipc.ts'
-import { encoded, IpcChannel } from '../process-protocol/ipc.ts'
+import { encoded, type Handlers, IpcChannel } from '../process-protocol/ipc.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
 import type { CommandRequest, ProcessExtension, RunningCommand } from './extension.ts'
 import {

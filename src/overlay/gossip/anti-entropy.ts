@@ -12,8 +12,7 @@
  */
 import { SmallMap } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
-import type { MessageOf } from '../protocol/messages.ts'
-import { MAX_DELTA_ENTRIES, MAX_TIPS } from '../protocol/messages.ts'
+import { MAX_DELTA_ENTRIES, MAX_TIPS, type MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'

@@ -5,8 +5,7 @@
  * A sealed document is a 64-byte signature followed by JSON. The signature covers a domain prefix and those exact bytes. The
  * format is not CBOR, because a few bytes of CBOR can declare an array with millions of elements.
  */
-import type { KeyObject } from 'node:crypto'
-import { hash } from 'node:crypto'
+import { hash, type KeyObject } from 'node:crypto'
 import type { z } from 'zod'
 import { setBounded } from '../../caches.ts'
 import { checkSize, decode, encode, parseAs } from '../../canonical-json.ts'

@@ -2,8 +2,7 @@
 
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { findUnready } from '../../../../src/overlay/bundles/needed-bundles.ts'
-import type { LostPeer } from '../../../../src/overlay/protocol/annex.ts'
-import { MAX_FAULT_TEXT } from '../../../../src/overlay/protocol/annex.ts'
+import { type LostPeer, MAX_FAULT_TEXT } from '../../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { advise } from '../../../../src/remedy.ts'
 import { listSharedEntries } from '../../../../src/upgrade/application/shared-code.ts'
