@@ -63,6 +63,7 @@ async function signCorrection(ferry: Ferry): Promise<void> {
   await ferry.ship('Booking', 'first', [...FERRY_HOSTS])
   await ferry.untilStanding(FERRY_VERSIONS.faulty - 1, 'good')
   // The exit code depends on whether the smoke test fails before the time is over.
+  // Any other failure is reported by the wait that follows.
   await ferry.run('deploy', ferry.commit('Booking', 'faulty'), '--sign', 'me', '--for', '1ms').catch(() => undefined)
   await ferry.untilStanding(FERRY_VERSIONS.faulty, 'faulty')
   await ferry.ship('Booking', 'corrected', [])
@@ -79,7 +80,8 @@ export async function storeFerry(parent: Place, programs: string): Promise<void>
     await failAdapter(ferry, programs)
     await keepReleases(ferry)
     await signCorrection(ferry)
-    const [status, history] = [await ferry.run('status'), await ferry.run('history')]
+    const status = await ferry.run('status')
+    const history = await ferry.run('history')
     writeFileSync(join(place.directory, 'answers.json'), JSON.stringify({ status, history }))
     assert.equal(status.log[FERRY_VERSIONS.correction - 1].firstHosts.length, 1)
     assert.ok(history.returnable.some(({ version }: any) => version === FERRY_VERSIONS.oldestKept))

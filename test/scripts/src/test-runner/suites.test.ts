@@ -64,8 +64,10 @@ describe('the suites', () => {
   })
 
   it('only the search draws new seeds', () => {
+    // The last file is the program behind `scripts/swarm`, which belongs to no suite.
+    const searching = ['test/search-seeds.ts', 'test/rigs/swarm/main.ts']
     const others = globSync('test/**/*.ts').filter(
-      (file) => !file.endsWith('.search.test.ts') && file !== 'test/search-seeds.ts'
+      (file) => !file.endsWith('.search.test.ts') && !searching.includes(file)
     )
     const drawing = others.filter((file) =>
       /^import .*search-seeds\.ts'$|freshSeed\(Date\.now/m.test(readFileSync(file, 'utf8'))
