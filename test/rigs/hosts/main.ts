@@ -58,6 +58,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       patroni      Under load, take over, upgrade and patch PostgreSQL under Patroni, with etcd on the same hosts.
                    Each leader may hand over only once.
       systemd      Try small units and packages on one host: exits, hardening, drop-ins, dpkg's lock, pins and more.
+      update       Install one host with upstart-peer 0.10.0, and run "host update". Its managed unit, its patch timer,
+                   its secrets and its listener on port 80 must keep working.
       hosts        Install the hosts manually, as docs/tasks/installing.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
@@ -100,6 +102,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   volumes: WITH_SSH,
   units: WITH_SSH,
   systemd: WITH_SSH,
+  update: WITH_SSH,
   recipes: WITH_SSH,
   galera: WITH_SSH,
   zookeeper: WITH_SSH,
@@ -118,7 +121,13 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
-const EARLIER = join(import.meta.dirname, '../../fixtures/releases/0.1.0-a584021c')
+const RELEASES = join(import.meta.dirname, '../../fixtures/releases')
+/** The frozen release that a scenario installs in addition to this one. */
+const EARLIER: Readonly<Partial<Record<Place, string>>> = {
+  incidents: '0.1.0-a584021c',
+  production: '0.1.0-a584021c',
+  update: '0.10.0-6dd32237'
+}
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const END_MS = 10_000
@@ -237,10 +246,11 @@ async function main(options: Omit<Order, 'image'> | RegionsOrder): Promise<numbe
       const unpacked = await shell(`${join(import.meta.dirname, '../../../scripts/servers')} etcd-3.4`)
       await copyFile(join(unpacked, 'usr/bin/etcd'), join(directory, 'etcd'))
     }
-    if (options.on === 'incidents' || options.on === 'production') {
+    const earlier = EARLIER[options.on]
+    if (earlier !== undefined) {
       say('building the archive of an earlier release')
       const packageFile = join(directory, 'earlier.tgz')
-      writePackageFile(EARLIER, packageFile)
+      writePackageFile(join(RELEASES, earlier), packageFile)
       await makeFleetDirectory(join(directory, 'earlier'), packageFile)
     }
     // In production, building the archive is part of what is tested.

@@ -10,6 +10,8 @@ import { openArchives } from './packaged-services.ts'
 
 export const OLDER = '/srv/older'
 export const REPOSITORY = '/srv/repository'
+export const SECURITY = '/srv/security'
+export const UPDATES = '/srv/updates'
 const KERNEL = 'linux-image-cloud-amd64'
 /** An emulated machine would spend many minutes on the usual initramfs. */
 const INSTALLED = ['redis-server', 'udev', 'tiny-initramfs', KERNEL]
@@ -17,6 +19,25 @@ const ARM_PACKAGES = ['busybox-static', 'libc6', 'libstdc++6', 'libgcc-s1', 'lib
 
 /** A shell command that writes the index of the packages in the working directory. */
 export const INDEX = `for file in *.deb; do dpkg-deb --field $file; printf 'Filename: ./%s\\nSize: %s\\nSHA256: %.64s\\n\\n' $file $(wc -c <$file) "$(sha256sum $file)"; done >Packages`
+
+/** The suite is named after the directory. apt reads a changed index only if this file changes too. */
+const RELEASE = `printf 'Suite: stable-%s\\nDate: %s\\nSHA256:\\n %.64s %s Packages\\n' "$(basename $PWD)" "$(date -Ru)" "$(sha256sum Packages)" $(wc -c <Packages) >Release`
+
+/**
+ * Builds a version of a package into a repository.
+ * @param contents a command that fills the directory `package`. dpkg forgets a package that has no file of its own.
+ */
+export const publish = (
+  repository: string,
+  name: string,
+  version: number,
+  contents = `touch package/usr/lib/${name}`
+): string[] => [
+  `rm -rf package; mkdir -p package/DEBIAN package/usr/lib ${repository}; ${contents}`,
+  `printf 'Package: ${name}\\nVersion: ${version}\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' >package/DEBIAN/control`,
+  `dpkg-deb --build package ${repository}/${name}_${version}.deb`,
+  `(cd ${repository}; ${INDEX}; ${RELEASE})`
+]
 
 const INSTALL = `printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d
 chmod 755 / /usr/sbin/policy-rc.d

@@ -33,6 +33,7 @@ import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './s
 import { SystemdRun } from './systemd-run.ts'
 import { TimerRun } from './timer-run.ts'
 import { UnitRun } from './unit-run.ts'
+import { UpdateRun } from './update-run.ts'
 import { verdictOf } from './verdict.ts'
 import { VolumeRun } from './volume-run.ts'
 
@@ -158,6 +159,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'redmine') return new RedmineRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'systemd') return new SystemdRun(directory, order, say)
+  if (on === 'update') return new UpdateRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)
   if (on === 'recipes') return new RecipeRun(directory, order, say)
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)

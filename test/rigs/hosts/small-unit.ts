@@ -1,6 +1,7 @@
 /** A small unit on a real host, which `scripts/hosts --on systemd` drives through the host's agent, as a peer does. */
 import assert from 'node:assert/strict'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { createConnection } from 'node:net'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -14,6 +15,7 @@ import type { Machine } from './machine.ts'
 
 /** The host's /run cannot be seen from outside, so its agent also listens here. */
 export const OUTER_SOCKET = '/var/agent.socket'
+export const UNIT = 'small.service'
 export const SLEEPS = 'ExecStart=/bin/sleep infinity'
 export const NOTHING: Installation = { packages: {}, directory: null, command: null }
 const TIMES = { pollMs: 100, activeMs: 500, inactiveMs: 500, compareMs: 60_000, keepMs: 60_000 }
@@ -28,6 +30,19 @@ export async function until(isMet: () => boolean | Promise<boolean>): Promise<vo
 export function writeLines({ disk }: Machine, path: string, lines: readonly string[], mode = 0o644): void {
   mkdirSync(dirname(join(disk, path)), { recursive: true })
   writeFileSync(join(disk, path), `${lines.join('\n')}\n`, { mode })
+}
+
+/** Writes a version for `upstart deploy small`, and returns its directory. @param fields further fields of its recipe */
+export async function writeSmallVersion(home: string, version: number, fields: object): Promise<string> {
+  const directory = join(home, `small/v${version}`)
+  const server = { unit: UNIT, ready: ['true'], ...fields }
+  const upgrade = JSON.stringify({ version, description: 'Small', classes: { Small: { server } } })
+  await mkdir(directory, { recursive: true })
+  await writeFile(
+    join(directory, 'upgrade.ts'),
+    `import { defineUpgrade } from 'upstart-peer'\n\nexport default defineUpgrade(${upgrade})\n`
+  )
+  return directory
 }
 
 export type UnitCase = (unit: SmallUnit) => Promise<void>

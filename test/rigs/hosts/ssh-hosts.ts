@@ -19,6 +19,8 @@ const USER = 'admin'
 export const prints = (command: string, text: string): string =>
   `said=$(${command}) || { echo "$said"; exit 1; }; echo "$said"; grep -qF -e '${text}' <<<"$said"`
 
+export const failsWith = (command: string, text: string): string => prints(`! ${command} 2>&1`, text)
+
 /** `set -e` ignores a command that is negated with `!`, so this tests the result instead. */
 export const lacks = (command: string, text: string): string =>
   `said=$(${command}); if grep -F '${text}' <<<"$said"; then exit 1; fi`

@@ -9,16 +9,13 @@ import { RemoteHost } from '../../../node/platform/hosts/remote-host.ts'
 import { APT_CASES, publish, startRepository, whileLocked } from './apt-cases.ts'
 import type { Machine } from './machine.ts'
 import type { Order } from './site.ts'
-import { OUTER_SOCKET, SLEEPS, SmallUnit, until, writeLines } from './small-unit.ts'
-import { prints, SshHosts } from './ssh-hosts.ts'
+import { OUTER_SOCKET, SLEEPS, SmallUnit, UNIT, until, writeLines, writeSmallVersion } from './small-unit.ts'
+import { failsWith, prints, SshHosts } from './ssh-hosts.ts'
 import { SYSTEMD_CASES } from './systemd-cases.ts'
 import { Checks } from './verdict.ts'
 
-const UNIT = 'small.service'
 const DROP_IN = `/etc/systemd/system/${UNIT}.d/zz.conf`
 const DEPLOY = 'timeout 600 upstart deploy small'
-
-const failsWith = (command: string, text: string): string => prints(`! ${command} 2>&1`, text)
 
 export class SystemdRun {
   readonly #hosts: SshHosts
@@ -150,15 +147,7 @@ export class SystemdRun {
     await writeFile(join(directory, 'service/server'), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
   }
 
-  async #writeVersion(version: number, fields: object): Promise<string> {
-    const directory = join(this.#hosts.home, `small/v${version}`)
-    const server = { unit: UNIT, ready: ['true'], ...fields }
-    const upgrade = JSON.stringify({ version, description: 'Small', classes: { Small: { server } } })
-    await mkdir(directory, { recursive: true })
-    await writeFile(
-      join(directory, 'upgrade.ts'),
-      `import { defineUpgrade } from 'upstart-peer'\n\nexport default defineUpgrade(${upgrade})\n`
-    )
-    return directory
+  #writeVersion(version: number, fields: object): Promise<string> {
+    return writeSmallVersion(this.#hosts.home, version, fields)
   }
 }

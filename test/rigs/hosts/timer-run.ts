@@ -10,7 +10,7 @@ import { text as readText } from 'node:stream/consumers'
 import type { PatchRecord } from '../../../node/platform/hosts/patching/patch-files.ts'
 import { unlessMissing } from '../../../src/error-codes.ts'
 import type { Machine } from './machine.ts'
-import { INDEX, OLDER, REPOSITORY } from './patch-image.ts'
+import { INDEX, OLDER, publish, REPOSITORY, SECURITY, UPDATES } from './patch-image.ts'
 import { OPERATOR, type Order } from './site.ts'
 import { lacks, prints, SshHosts } from './ssh-hosts.ts'
 import { StatusPoll } from './status-poll.ts'
@@ -22,31 +22,10 @@ import { Checks } from './verdict.ts'
 const HOSTS = ['db-1', 'db-2', 'db-3']
 const NOTIFY_PORT = 9000
 const NOTIFY_FILE = '/etc/notify-url'
-const SECURITY = '/srv/security'
-const UPDATES = '/srv/updates'
 const STATE = '/var/lib/upstart-patch'
 /** The time that the command gets to install the timers before their window opens. */
 const LEAD_MS = 60_000
 const LIBRARY = '/usr/lib/libstart.so.1'
-
-/** The suite is named after the directory. apt reads a changed index only if this file changes too. */
-const RELEASE = `printf 'Suite: stable-%s\\nDate: %s\\nSHA256:\\n %.64s %s Packages\\n' "$(basename $PWD)" "$(date -Ru)" "$(sha256sum Packages)" $(wc -c <Packages) >Release`
-
-/**
- * Builds a version of a package into a repository.
- * @param contents a command that fills the directory `package`. dpkg forgets a package that has no file of its own.
- */
-const publish = (
-  repository: string,
-  name: string,
-  version: number,
-  contents = `touch package/usr/lib/${name}`
-): string[] => [
-  `rm -rf package; mkdir -p package/DEBIAN package/usr/lib ${repository}; ${contents}`,
-  `printf 'Package: ${name}\\nVersion: ${version}\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' >package/DEBIAN/control`,
-  `dpkg-deb --build package ${repository}/${name}_${version}.deb`,
-  `(cd ${repository}; ${INDEX}; ${RELEASE})`
-]
 
 /** Redis loads this library, and its unit does not start while the library is broken. */
 const publishLibrary = (version: number, isBroken = false): string[] =>
