@@ -1,8 +1,9 @@
 /** The API for programs that embed a peer, or that call a fleet without being a peer. */
+
 import { readFile } from 'node:fs/promises'
 import { type Logger, pino } from 'pino'
-import { Refusal } from '../src/errors.ts'
-import { type Configuration, configurationSchema } from './peer/config/settings.ts'
+import { parseOptions } from './peer/config/options.ts'
+import type { Configuration } from './peer/config/settings.ts'
 import type { RunningPeer } from './peer/daemon/daemon.ts'
 import { startPeer } from './platform/daemon.ts'
 
@@ -51,19 +52,12 @@ export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 
  * @throws Refusal Usage, WrongFleet, Locked, DamagedStore, NotJoined, …
  */
 export async function createPeer(options: CreatePeerOptions): Promise<RunningPeer> {
-  const { root, log, ...rest } = options
-  const parsed = configurationSchema.safeParse({
-    http: 'off',
-    ...rest,
-    root: typeof root === 'string' ? root : 'given as bytes'
-  })
-  if (!parsed.success) {
-    const [issue] = parsed.error.issues
-    throw new Refusal('Usage', `createPeer: ${issue?.path.join('.')}: ${issue?.message}`)
-  }
+  const { log, ...settings } = options
+  const { root } = settings
+  const configuration = parseOptions('createPeer', settings)
   const rootBytes = typeof root === 'string' ? await readFile(root) : root
-  const peer = await startPeer({ ...parsed.data, rootBytes, log: log ?? pino({ level: 'silent' }) })
-  if (parsed.data.joinTimeoutMs === null) return peer
+  const peer = await startPeer({ ...configuration, rootBytes, log: log ?? pino({ level: 'silent' }) })
+  if (configuration.joinTimeoutMs === null) return peer
   try {
     await peer.joined
     return peer

@@ -1,4 +1,5 @@
 /** Attaches the platform to the daemon. Every peer starts here, so that there is only one kind of peer. */
+
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { option, step, upstart } from '../../src/remedy.ts'
@@ -26,15 +27,21 @@ export async function startConfigured(
   configuration: Configuration,
   options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks' | 'booting'>
 ): Promise<StartedPeer> {
-  const name = `--root ${configuration.root}`
-  const rootBytes = await readFile(configuration.root).catch(
+  const rootBytes = await readRoot(configuration.root)
+  return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
+}
+
+/** @throws Refusal if the file cannot be read, or is no valid root */
+export async function readRoot(path: string): Promise<Uint8Array> {
+  const name = `--root ${path}`
+  const rootBytes = await readFile(path).catch(
     unreadable(name, [
       option('repair', null, step('specify the root.json of the fleet')),
       option('repair', 'for a new fleet', step('create a root file', upstart`root new --root PUBLICKEY --sign KEYFILE`))
     ])
   )
   ofFile(name, () => openTrust(rootBytes))
-  return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
+  return rootBytes
 }
 
 const attachPlatform: AttachPlatform = (below, site, objects) => {

@@ -427,7 +427,7 @@ export class Peer {
     for (const object of this.#objects.values()) object.boot()
   }
 
-  #onPublished({ from, topic, bytes }: EventOf<'published'>): void {
+  #onPublished({ from, topic, bytes, unreached }: EventOf<'published'>): void {
     const { ingest, roots, antiEntropy } = this.#gossip
     if (!this.#context.admission.admits(from) && !this.#context.admission.spend()) return
     const learned = topic === 'entry' ? ingest.receiveEntry(bytes) : ingest.receiveStatement(bytes)
@@ -436,7 +436,10 @@ export class Peer {
     this.#isAcceptable(from, learned)
     // The broadcast of this entry's parent was lost, so fetch the parent from the sender.
     if (learned.what === 'orphan') this.#pullRateLimited(from)
-    if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.#now)
+    if (learned.what !== 'new') return
+    antiEntropy.wakeAfterBroadcast(this.#now)
+    // A peer on somebody else's libp2p node has no gossipsub, and would otherwise wait for a round of anti-entropy.
+    for (const peer of unreached ?? []) if (this.#context.isNeighbour(peer)) antiEntropy.sendSummary(peer)
   }
 
   #onMessage({ from, message, roundTripMs }: EventOf<'message'>): void {

@@ -2,7 +2,8 @@
 
 import type { RunningPeer } from '../../node/index.ts'
 import { createPeerKey, type PeerKey } from '../../node/peer/keys/peer-key.ts'
-import { createNetwork, type Network } from '../../node/peer/network/network.ts'
+import type { Network } from '../../node/peer/network/network.ts'
+import { createNetwork } from '../../node/peer/network/own-network.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'

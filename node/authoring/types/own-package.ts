@@ -1,4 +1,5 @@
 /** Locates the code and the types of this package's entry points. The author's project may use an `upstart` that is installed elsewhere. */
+
 import { join } from 'node:path'
 
 /** The root directory of the checkout or of the built package. */
@@ -26,6 +27,7 @@ export const BUNDLED_ENTRY_POINTS: Readonly<Record<string, string>> = {
 const TYPED = {
   ...AUTHOR_ENTRY_POINTS,
   'upstart-peer/testing': 'node/authoring/testing/index',
+  'upstart-peer/libp2p': 'node/libp2p',
   'upstart-peer/node': 'node/index'
 }
 

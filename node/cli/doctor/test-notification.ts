@@ -2,10 +2,10 @@
  * Implements `doctor --test-notification`. The peer sends the message itself, so the test covers its account, its
  * proxy and the restrictions of its unit.
  */
-import { join } from 'node:path'
+
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
-import { localToken, readPeerKey } from '../../peer/keys/peer-key.ts'
+import { readLocalToken } from '../../peer/keys/peer-key.ts'
 import { NOTIFY_FIX } from '../../peer/status/problems/client-kinds.ts'
 import { nameOf } from '../../peer/status/report/peer-status.ts'
 import type { Connection } from '../connection.ts'
@@ -13,7 +13,7 @@ import { bad, concerning, type Finding, good } from './finding.ts'
 
 /** @param data the peer's data directory, if the command runs on its host */
 export async function testNotification(connection: Connection, data: string | undefined): Promise<Finding> {
-  const token = data === undefined ? null : localToken((await readPeerKey(join(data, 'peer.key'))).seed)
+  const token = data === undefined ? null : (await readLocalToken(data)).token
   const { peer, name = null } = await connection.status()
   const sender = nameOf({ peer, name })
   const result = await connection.testNotification(token).catch(toRefusal)

@@ -115,12 +115,17 @@ async function makeBackup(
   return { ...describeBackup(to, made, judgement.sound), verdict: { shortfall, damage, lastGood } }
 }
 
+const HAS_KEY = "note: the backup contains the peer's private key, so store it securely"
+const LACKS_KEY =
+  "note: the backup lacks the peer's private key, which belongs to its libp2p node. Back up that node's privateKey too, because the restored peer does not start without it"
+
 /** @param checked the number of databases that have passed the check */
 function describeBackup(to: string, made: Backup, checked: number): Answer {
   const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
   const { sharedBytes } = made
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
+  const hasKey = existsSync(join(to, 'peer.key'))
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no service yet'}`,
     ...(pauseMs === 0 ? [] : [`its services were stopped for ${pauseMs} ms`]),
@@ -141,7 +146,7 @@ function describeBackup(to: string, made: Backup, checked: number): Answer {
       : [`bundles omitted because this peer does not need them and another peer has them: ${spareBundles.length}`]),
     ...leftOut.map((path) => `note: ${path} is not a regular file, so it was not copied`),
     ...noteLines([...unkept, ...notes]),
-    "note: the backup contains the peer's private key, so store it securely"
+    hasKey ? HAS_KEY : LACKS_KEY
   ]
   const json = {
     path: to,
@@ -156,6 +161,7 @@ function describeBackup(to: string, made: Backup, checked: number): Answer {
     unkept,
     configuration,
     spareBundles,
+    hasKey,
     notes
   }
   return { json, text: lines.join('\n') }

@@ -4,7 +4,7 @@
  */
 
 import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { MAX_LOCK_MS } from '../../../src/overlay/rollout/scheduling/upgrade-locks.ts'
@@ -54,8 +54,8 @@ async function changeLock(
   name: string
 ): Promise<Answer> {
   // This is loaded on demand. It imports libp2p, which many commands do not need.
-  const { localToken, readPeerKey } = await import('../../peer/keys/peer-key.ts')
-  const key = await readPeerKey(join(data, 'peer.key'))
+  const { readLocalToken } = await import('../../peer/keys/peer-key.ts')
+  const key = await readLocalToken(data)
   const own = peer?.filter((address) => address.endsWith(`/p2p/${key.peer}`)) ?? []
   if (own.length === 0)
     throw new Refusal('Usage', `${data} belongs to peer ${key.peer}`, {
@@ -63,7 +63,7 @@ async function changeLock(
     })
   const lock = duration === undefined ? null : { reason: reason ?? '', forMs: lockMs(duration) }
   return await withConnection(connect, { root, peer: own }, async (connection) => {
-    const answer = await connection.lock(localToken(key.seed), name, lock)
+    const answer = await connection.lock(key.token, name, lock)
     // The lock is already set, so a failed request is only a note. A private fleet accepts a lock without a ticket, but requires a
     // ticket for the status.
     const found = lock === null ? [] : await listUnstoppableUpgrades(connection, key.peer).catch(toRefusal)

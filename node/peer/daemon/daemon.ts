@@ -20,13 +20,14 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
+import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import type { PendingSubmissions } from '../bundles/pending-submissions.ts'
 import { CALL_PROTOCOLS } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
 import { applyTestSpeed, SPEED_VARIABLE } from '../config/test-speed.ts'
-import type { Status } from '../status/report/status.ts'
+import type { Status, StatusRequest } from '../status/report/status.ts'
 import { describeRestore, returnRequestFile } from '../store/data-directory.ts'
 import { LocalListeners } from './calls/local-listeners.ts'
 import { toExitNotice } from './exit-notice.ts'
@@ -44,6 +45,7 @@ import { createRunningCore, networkHandlers, type RunningCore } from './running-
 
 /** After a failure, the network stays open for this long, because closing it discards the messages that have not left yet. */
 const EXIT_NOTICE_MS = 500
+const ONE_KEY_EACH = 'give each libp2p node a privateKey and a data directory of its own'
 
 export interface RunningPeer {
   readonly id: string
@@ -63,6 +65,11 @@ export interface StartedPeer extends RunningPeer {
   readonly stopMs: number
   /** The time that `close` still needs to put deleted files back. It may find such files only after it has begun. */
   readonly rescueMs: number
+  readonly core: PeerQueries
+  status(request?: StatusRequest): Status
+  /** Calls `changed` after steps of the core, at most twice a second. */
+  watch(changed: () => void): void
+  injectRoot(bytes: Uint8Array): Promise<string>
 }
 
 /** @throws Refusal */
@@ -165,8 +172,20 @@ class Daemon implements StartedPeer {
     return this.#parts.router.call(request)
   }
 
-  status(): Status {
-    return this.#endpoints!.status()
+  status(request?: StatusRequest): Status {
+    return this.#endpoints!.status(request)
+  }
+
+  get core(): PeerQueries {
+    return this.#parts.core
+  }
+
+  watch(changed: () => void): void {
+    this.#stopTasks.push(this.#parts.changes.watch(changed))
+  }
+
+  injectRoot(bytes: Uint8Array): Promise<string> {
+    return this.#parts.loop.inject('root', bytes)
   }
 
   /** If the peer is closed in the meantime, the start ends early and resolves. */
@@ -268,6 +287,8 @@ class Daemon implements StartedPeer {
       stateMachine.withdraw(reason, duplicates)
       await stopObjects()
       await network.withdraw(CALL_PROTOCOLS)
+      // On a borrowed node, the peer cannot look for the other process, so it would never learn that the conflict is over.
+      if (options.borrowed !== undefined) this.#fail(new Refusal('Locked', reason, { fix: ONE_KEY_EACH }))
     }
     withdraw().catch((error: unknown) =>
       options.log.error(

@@ -62,6 +62,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
     directory,
     log,
     post,
+    maySearch: options.borrowed === undefined,
     addressesOf: (peer) => core.view.get(peer)?.addresses ?? [],
     alarm: (name, text) => loop.alarm(name, text),
     changed: () => settings.problems(),

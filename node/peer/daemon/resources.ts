@@ -17,8 +17,9 @@ import { ROUTING_FILE } from '../calls/sharing.ts'
 import type { ConfigurationSource } from '../config/configuration-watch.ts'
 import type { Check } from '../config/setting-problems.ts'
 import type { Configuration, Sources } from '../config/settings.ts'
-import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
+import { loadPeerKey, type PeerKey, useBorrowedKey } from '../keys/peer-key.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
+import type { Network } from '../network/network.ts'
 import type { Host } from '../process-protocol/host.ts'
 import { ProcessHost } from '../processes/process-host.ts'
 import { programDirectories, resolveSandbox, type Sandbox } from '../processes/sandbox.ts'
@@ -51,6 +52,8 @@ export interface PeerOptions extends Configuration {
   awaitsPorts?: boolean
   /** The `Host` that runs the objects. If it is set, the peer uses it instead of child processes. */
   host?: Host
+  /** The libp2p node of another program, on which the peer runs (SPEC N40). @default the peer starts a node of its own */
+  borrowed?: BorrowedNode
   /** Additional checks, whose problems are reported together with problems in the settings. */
   checks?: readonly Check[]
   /**
@@ -66,6 +69,13 @@ export interface PeerOptions extends Configuration {
    * @default the objects start last
    */
   booting?(peer: { readonly stopMs: number; close(): Promise<void> }): void
+}
+
+export interface BorrowedNode {
+  /** The node's key, which is never written to disk. */
+  readonly key: PeerKey
+  /** Only one of these networks may be open at a time. */
+  openNetwork(): Promise<Network>
 }
 
 export interface Resources {
@@ -163,18 +173,13 @@ type PeerStore = Pick<Resources, 'store' | 'key' | 'trust'>
 
 /** Opens the store, repairs it if it is damaged, and loads the peer's key and trust roots. */
 async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<PeerStore> {
-  const { data, rootBytes, ticket, log } = options
+  const { data, rootBytes, ticket, log, borrowed } = options
   const given = openTrust(rootBytes)
   const store = openStore(data, isReplaceable)
   opened.push(() => store.close())
   checkFleet(store.read('fleet'), given.fleet, data)
   const known = store.read('identity').get('identity')
-  const key = await loadPeerKey(join(data, 'peer.key'), known === undefined ? undefined : String(known))
-  if (known === undefined) {
-    const { describeUnignored } = await import('../keys/work-tree.ts')
-    const unignored = await describeUnignored(join(data, 'peer.key'), data)
-    if (unignored !== undefined) log.warn(unignored)
-  }
+  const key = await openKey(options, known === undefined ? undefined : String(known))
   const discarding = discardDamaged([...store.damaged], Date.now())
   if (discarding.put.length + discarding.delete.length > 0) {
     log.warn(
@@ -186,10 +191,21 @@ async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<
   if (store.damaged.size > 0) {
     const bootstrap = contactsOf(options.bootstrap)
     const { repairStore } = await import('./store-repair.ts')
-    await repairStore({ store, trust: given, key, bootstrap, ticket, log, file: storeFile(data) })
+    await repairStore({ store, trust: given, key, bootstrap, ticket, log, file: storeFile(data), borrowed })
   }
   const trust = keptBytes(store.read('root/'), 'root/').reduce((older, bytes) => older.withRoot(bytes), given)
   return { store, key, trust }
+}
+
+/** @param known the peer that has used the data directory before */
+async function openKey({ data, borrowed, log }: PeerOptions, known: string | undefined): Promise<PeerKey> {
+  if (borrowed !== undefined) return useBorrowedKey(data, borrowed.key, known)
+  const key = await loadPeerKey(join(data, 'peer.key'), known)
+  if (known !== undefined) return key
+  const { describeUnignored } = await import('../keys/work-tree.ts')
+  const unignored = await describeUnignored(join(data, 'peer.key'), data)
+  if (unignored !== undefined) log.warn(unignored)
+  return key
 }
 
 /** Refuses a data directory that belongs to another fleet. */
@@ -259,7 +275,8 @@ async function prepareNetwork(
     mdns: options.mdns ?? listening.isOutward
   }
   const create = async () => {
-    const { createNetwork } = await import('../network/network.ts')
+    if (options.borrowed !== undefined) return await options.borrowed.openNetwork()
+    const { createNetwork } = await import('../network/own-network.ts')
     return await createNetwork({ ...init, listen: await listening.prepare() })
   }
   const network = new LateNetwork({ peer: key.peer, fleet: trust.fleet }, create)

@@ -100,7 +100,7 @@ export function networkHandlers({ core, stateMachine, post }: RunningCore, relay
       if (verdict === 'ignore') post({ type: 'published', from, topic, bytes })
       return verdict
     },
-    published: (from, topic, bytes) => post({ type: 'published', from, topic, bytes }),
+    published: (from, topic, bytes, unreached) => post({ type: 'published', from, topic, bytes, unreached }),
     addresses: (addresses) => post({ type: 'addresses', addresses }),
     relays: (relays) => post({ type: 'annex', fields: { relays: relays.length === 0 ? undefined : relays } }),
     addressesOf: (peer) => core.membership.book.addresses(peer),

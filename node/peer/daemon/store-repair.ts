@@ -2,6 +2,7 @@
  * Replaces damaged log entries, statements and trust roots in the store with copies from other peers (SPEC D32). This runs
  * before the core starts, because the core's decisions depend on these items. They are signed, so any peer may supply them.
  */
+
 import { dirname } from 'node:path'
 import type { Logger } from 'pino'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -12,7 +13,7 @@ import { entryKey, keptBytes, rootKey, SIGNED_KEYS, statementKey } from '../../.
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Head } from '../../../src/upgrade/log.ts'
 import type { PeerKey } from '../keys/peer-key.ts'
-import { createNetwork, type Network } from '../network/network.ts'
+import type { Network } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
 import { readNewestTicket } from './joining/own-ticket.ts'
 import { PeerChanges } from './peer-changes.ts'
@@ -35,6 +36,7 @@ export interface StoreRepairInit {
   /** Path of the store, for messages. */
   file: string
   log: Logger
+  borrowed?: { openNetwork(): Promise<Network> } | undefined
 }
 
 /** @throws Refusal DamagedStore if the reachable peers cannot replace everything */
@@ -46,7 +48,9 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
   )
   const kept = (store.read().get('contacts') ?? []) as readonly Contact[]
   const ticket = init.ticket === null ? undefined : await readNewestTicket(init.ticket, dirname(file))
-  const network = await createNetwork({ key, listen: [], fleet: trust.fleet })
+  const createOwn = async (): Promise<Network> =>
+    (await import('../network/own-network.ts')).createNetwork({ key, listen: [], fleet: trust.fleet })
+  const network = await (init.borrowed?.openNetwork() ?? createOwn())
   const repair = new Repair(init, network, ticket)
   try {
     const asked = Promise.all([...bootstrap, ...kept].map((contact) => repair.ask(contact)))

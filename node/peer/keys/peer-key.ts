@@ -1,9 +1,9 @@
 /** The identity of a peer (SPEC N1): an Ed25519 key in its data directory, readable by its owner only. */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { closeSync, constants, openSync, readSync, statSync } from 'node:fs'
+import { closeSync, constants, existsSync, openSync, readSync, statSync } from 'node:fs'
 import { chmod, stat } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import { hasCode, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../../src/trust/keys.ts'
@@ -11,6 +11,8 @@ import { writeAtomically } from '../../base/files/whole-file.ts'
 
 const SEED_BYTES = 32
 const MAX_FILE_BYTES = 4096
+/** A peer on somebody else's libp2p node has this file instead of `peer.key`. */
+const TOKEN_FILE = 'local.token'
 
 export interface PeerKey {
   /** The peer's id in base58: `12D3Koo…`. */
@@ -47,6 +49,33 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
   return createPeerKey((await readSeed(path)) ?? seed)
 }
 
+/**
+ * Accepts the key of the libp2p node on which a peer runs. The data directory gets only the token for local programs.
+ * @param known The peer that owns the directory, if any.
+ * @throws Refusal
+ */
+export function useBorrowedKey(data: string, key: PeerKey, known: string | undefined): PeerKey {
+  if (known !== undefined && known !== key.peer)
+    throw new Refusal('Usage', `${data} belongs to peer ${known}, but this libp2p node is ${key.peer}`, {
+      fix: 'pass the same privateKey to createLibp2p at every start, because libp2p otherwise generates a new key. If the earlier key is lost, move the directory away to start a new peer'
+    })
+  writeAtomically(join(data, TOKEN_FILE), `${key.peer} ${localToken(key.seed)}\n`, { mode: 0o600 })
+  return key
+}
+
+/** Returns the peer of a data directory, and the token with which local programs prove that they can read it. @throws Refusal */
+export async function readLocalToken(data: string): Promise<{ peer: string; token: string }> {
+  const path = join(data, TOKEN_FILE)
+  const text = await readKeyFile(path).catch(onCode(undefined, 'ENOENT'))
+  if (text === undefined) {
+    const { peer, seed } = await readPeerKey(join(data, 'peer.key'))
+    return { peer, token: localToken(seed) }
+  }
+  const [, peer, token] = /^(\w+) ([0-9a-f]{64})$/.exec(text.trim()) ?? []
+  if (peer !== undefined && token !== undefined) return { peer, token }
+  throw new Refusal('DamagedStore', `${path} is damaged`, { fix: 'restart the peer, which writes the file again' })
+}
+
 /** Reads an existing key. @throws Refusal if the file is missing. */
 export async function readPeerKey(path: string): Promise<PeerKey> {
   const seed = await readSeed(path)
@@ -74,9 +103,11 @@ export function localSeed(seed: Uint8Array): Uint8Array {
 const RESTORE =
   'restore the key from a backup. Otherwise move the whole directory away, start a new peer, and add that peer to the roster'
 
+const START_NODE = "that peer runs on another program's libp2p node, which has the key, so start that program instead"
+
 function lost(path: string, what: string, known: string): Refusal {
   return new Refusal('DamagedStore', `${path} ${what}, but its directory has been used by peer ${known}`, {
-    fix: RESTORE
+    fix: existsSync(join(dirname(path), TOKEN_FILE)) ? START_NODE : RESTORE
   })
 }
 

@@ -2,6 +2,7 @@
  * Parses and classifies multiaddrs, and determines where other peers can dial this peer. libp2p announces a public
  * address only after another host has confirmed it. We let the operator choose which addresses are listened on and announced.
  */
+
 import { BlockList, isIP } from 'node:net'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { Refusal } from '../../../src/errors.ts'
@@ -21,7 +22,7 @@ export interface AddressComponents {
 }
 
 /** The maximum number of addresses in a peer's record. */
-const MAX_ADDRESSES = 8
+export const MAX_ADDRESSES = 8
 
 /** Manages the addresses that this peer listens on and announces. */
 export class OwnAddresses {

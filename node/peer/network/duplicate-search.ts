@@ -3,6 +3,7 @@
  * for processes with this peer's identity. `PeerDuplicates` checks whether two sessions of another peer lead to different
  * processes.
  */
+
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
@@ -50,6 +51,8 @@ export interface OwnDuplicatesInit {
   readonly hasYielded?: boolean
   /** How often the status is checked while duplicates are known, in milliseconds. @default 5000 */
   readonly tickMs?: number
+  /** Whether a search may start a temporary libp2p node. Without one, only a common neighbour finds a duplicate. @default true */
+  readonly maySearch?: boolean
 }
 
 /**
@@ -101,6 +104,7 @@ export class OwnDuplicates {
   /** Reports the addresses in a record that has this peer's key but was not signed by this process. */
   suspect(addresses: readonly string[]): void {
     const own = this.#init.network.addresses()
+    if (this.#init.maySearch === false) return
     this.#suspected = addresses.filter((address) => !own.includes(address))
     this.#tick()
   }
@@ -151,6 +155,7 @@ export class OwnDuplicates {
 
   #tick(): void {
     this.#update()
+    if (this.#init.maySearch === false) return
     if (this.#searching !== undefined || this.#closing.signal.aborted) return
     const now = performance.now()
     const { role, others } = this.#status

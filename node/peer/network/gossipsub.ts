@@ -2,6 +2,7 @@
  * Broadcasts entries and statements over gossipsub (SPEC N5). Entries and statements are already signed, so publishers do not
  * sign the gossip messages. A message's id is the hash of its content, so a message that two peers publish is deduplicated.
  */
+
 import { createHash } from 'node:crypto'
 import {
   type GossipSub,
@@ -14,9 +15,7 @@ import {
 } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, Libp2pEvents, PeerId, TypedEventTarget } from '@libp2p/interface'
 import { setAsNewest } from '../../../src/caches.ts'
-import { MAX_STATEMENT_BYTES } from '../../../src/statements/statement.ts'
-import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
-import { type Gossip, type GossipEvents, type GossipTopic, protocolOf, type Verdict } from './wire.ts'
+import { type Gossip, type GossipEvents, type GossipTopic, MAX_BYTES, protocolOf, type Verdict } from './wire.ts'
 
 /** All peers must use the same limit, because gossipsub drops a peer that sends an oversized RPC but leaves the connection open. */
 const MAX_RPC_BYTES = 1024 * 1024
@@ -28,7 +27,6 @@ const MAX_UNSENT_BYTES = 8 * 1024 * 1024
  */
 export const MAX_OUTBOX = 256
 
-export const MAX_BYTES: Record<GossipTopic, number> = { entry: MAX_ENTRY_BYTES * 2, statement: MAX_STATEMENT_BYTES }
 const TOPICS: GossipTopic[] = ['entry', 'statement']
 const RESULTS: Record<Verdict, TopicValidatorResult> = {
   accept: TopicValidatorResult.Accept,

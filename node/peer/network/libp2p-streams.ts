@@ -1,17 +1,17 @@
 /**
- * Adapts libp2p streams to the `Wire` interface, and patches libp2p to make fewer system calls. By default the muxer,
+ * Patches the libp2p of our own node to make fewer system calls. By default the muxer,
  * the encryption layer and the socket write each fragment separately, and every received frame triggers a window update. That
  * overhead dominates the cost of small calls.
  */
+
 import type { Socket } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { Connection, MessageStream, MultiaddrConnection, Stream } from '@libp2p/interface'
 import { repeat } from '../../base/os/repeating.ts'
-import { unreachable, WIDE_WINDOW_BYTES, WIRE_WINDOW_BYTES, type Wire, type WireHandlers } from './wire.ts'
+import { NEGOTIATION_TIMEOUT_MS, StreamWire } from './stream-wire.ts'
+import { WIDE_WINDOW_BYTES, WIRE_WINDOW_BYTES, type Wire } from './wire.ts'
 
-export const NEGOTIATION_TIMEOUT_MS = 20_000
-export const CLOSE_TIMEOUT_MS = 2_000
 const PING_INTERVAL_MS = 10_000
 /** The round trip is the shortest of this many recent pings, because many pings wait for a busy peer or behind other data. */
 const ROUND_TRIP_PINGS = 32
@@ -19,73 +19,20 @@ const ROUND_TRIP_PINGS = 32
 /** Relayed connections to peers that also have a direct connection. New wires use the direct connection. */
 export const superseded = new WeakSet<Connection>()
 
-/** Opens a wire, or returns undefined if the peer does not support the protocol. Throws Refusal `Unreachable`. */
-export async function openWire(
-  connection: Connection,
-  protocol: string,
-  signal?: AbortSignal
-): Promise<Wire | undefined> {
-  const timeout = AbortSignal.timeout(NEGOTIATION_TIMEOUT_MS)
-  try {
-    const stream = await connection.newStream(protocol, {
-      signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
-    })
-    return new StreamWire(stream, connection)
-  } catch (error) {
-    if ((error as Error).name === 'UnsupportedProtocolError') return undefined
-    throw unreachable(connection.remotePeer.toString(), (error as Error).message, error)
-  }
-}
-
-/** A wire backed by a libp2p stream. It calls the `closed` handler at most once. */
-export class StreamWire implements Wire {
-  readonly peer: string
+/** A wire on a connection of our own node, whose muxer and encrypter come from this file. */
+export class TunedWire extends StreamWire {
   readonly #stream: Stream
-  readonly #flow: FlowControl
   readonly #connection: Connection
-  #closed = false
 
   constructor(stream: Stream, connection: Connection) {
-    this.peer = connection.remotePeer.toString()
+    super(stream, connection, 2 * WIRE_WINDOW_BYTES)
     this.#stream = stream
-    this.#flow = new FlowControl(stream)
     this.#connection = connection
     updateWindowByHalves(stream)
   }
 
-  get open(): boolean {
-    return this.#stream.status === 'open' && this.#stream.writeStatus === 'writable'
-  }
-
   get isSuperseded(): boolean {
     return superseded.has(this.#connection)
-  }
-
-  send(bytes: Uint8Array): boolean {
-    return this.#stream.send(bytes)
-  }
-
-  listen(handlers: WireHandlers): void {
-    const stream = this.#stream
-    const closed = (reason: string): void => {
-      if (this.#closed) return
-      this.#closed = true
-      handlers.closed(reason)
-    }
-    stream.addEventListener('close', (event) => closed(event.error?.message ?? 'closed'))
-    // Listen for `end` rather than `remoteCloseWrite`, so that data sent before the close is delivered first.
-    stream.addEventListener('end', () => {
-      if (!this.#closed) void this.close()
-      closed('closed by the other end')
-    })
-    stream.addEventListener('drain', () => handlers.drained?.())
-    stream.addEventListener('message', (event) => {
-      const { data } = event
-      if (data instanceof Uint8Array) handlers.data(data)
-      else for (const chunk of data) handlers.data(chunk)
-    })
-    // A stream that ended before this call emits no further event.
-    if (stream.readableEnded || stream.status !== 'open') queueMicrotask(() => closed('closed'))
   }
 
   spend(bytes: Uint8Array): void {
@@ -108,57 +55,8 @@ export class StreamWire implements Wire {
     return roundTrips.get((this.#connection as unknown as { muxer: Muxer }).muxer)?.()
   }
 
-  pause(): void {
-    this.#flow.pause(true)
-  }
-
-  resume(): void {
-    this.#flow.pause(false)
-  }
-
-  async close(): Promise<void> {
-    try {
-      await this.#stream.close({ signal: AbortSignal.timeout(CLOSE_TIMEOUT_MS) })
-    } catch (error) {
-      // The stream broke in the meantime, or the remote end is not reading.
-      this.#stream.abort(error instanceof Error ? error : new Error('the stream closed before all data was sent'))
-    }
-  }
-
-  abort(reason: string): void {
-    this.#stream.abort(new Error(reason))
-  }
-
-  beside(protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
-    return openWire(this.#connection, protocol, signal)
-  }
-}
-
-/**
- * Pauses and resumes a stream safely. `Stream.resume` delivers buffered data before it reopens the window. Pausing during that
- * delivery would have no effect, and the stream's buffer would overflow.
- */
-export class FlowControl {
-  readonly #stream: Stream
-  #isPaused = false
-  #isResuming = false
-
-  constructor(stream: Stream) {
-    this.#stream = stream
-  }
-
-  pause(isPaused: boolean): void {
-    this.#isPaused = isPaused
-    if (this.#isResuming) return
-    if (isPaused && this.#stream.readStatus === 'readable') this.#stream.pause()
-    if (isPaused || this.#stream.readStatus !== 'paused') return
-    this.#isResuming = true
-    try {
-      this.#stream.resume()
-    } finally {
-      this.#isResuming = false
-    }
-    if (this.#isPaused) this.pause(true)
+  protected override wrap(stream: Stream): Wire {
+    return new TunedWire(stream, this.#connection)
   }
 }
 

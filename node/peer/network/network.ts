@@ -9,15 +9,13 @@ import { repeat } from '../../base/os/repeating.ts'
 import { within } from '../process-protocol/deadlines.ts'
 import type { Discovery } from './discovery.ts'
 import { OVERLAY_VERSIONS, type OverlayVersion } from './earlier-releases.ts'
-import { GossipsubGossip, gossipTopics, MAX_BYTES } from './gossipsub.ts'
 import { Inbound, Outbound } from './peer-session.ts'
 import type { Part } from './piece-parts.ts'
-import type { RelayLimits } from './relay-server.ts'
-import { Relays } from './relays.ts'
-import { createNode, Libp2pTransport, type TransportInit } from './transport.ts'
+import type { Relays } from './relays.ts'
 import {
   type Gossip,
   type GossipTopic,
+  MAX_BYTES,
   protocolOf,
   type Transport,
   unreachable,
@@ -27,13 +25,9 @@ import {
 
 const RECEIVING_MS = 1_000
 
-export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' | 'relays'> {
+export interface SessionsInit {
   /** The fleet's hash, as 64 hex digits. Sessions are established only with peers of the same fleet. */
   fleet: string
-  /** Whether to discover peers on the local network and be discoverable there. @default false */
-  mdns?: boolean
-  /** Limits on the traffic that this peer relays for others (SPEC N24). By default the peer does not act as a relay. */
-  relay?: RelayLimits
   /**
    * How often to look for unused connections, in milliseconds. A connection is closed if it is unused in three consecutive
    * sweeps.
@@ -57,7 +51,8 @@ export interface NetworkHandlers {
   admits?(peer: string): boolean
   /** Whether this peer relays connections to and from the given peer. Defaults to `admits`. */
   relaysFor?(peer: string): boolean
-  published(from: string, topic: GossipTopic, bytes: Uint8Array): void
+  /** @param unreached the members that take no part in the broadcast */
+  published(from: string, topic: GossipTopic, bytes: Uint8Array, unreached: string[]): void
   addresses(addresses: string[]): void
   /** Called when a peer of this fleet announces itself on the local network. */
   found?(peer: string, addresses: string[]): void
@@ -94,23 +89,8 @@ const WITHDRAWN_SWEEP_MS = 200
 const MAX_REOPENED = 3
 const REOPEN_DELAY_MS = 250
 
-export async function createNetwork(init: NetworkInit): Promise<Network> {
-  let accepting = false
-  const discover = init.mdns === true ? init.fleet : undefined
-  const gossip = { topics: gossipTopics(init.fleet), admits: (peer: string): boolean => broadcast.admits(peer) }
-  const relays = new Relays(init.relay)
-  const node = await createNode({ ...init, gossip, discover, relays }, () => accepting)
-  const broadcast = new GossipsubGossip(node, init.fleet)
-  const transport = new Libp2pTransport(node, relays)
-  const accept = (): void => {
-    accepting = true
-  }
-  const { mdns } = node.services
-  const discovery = mdns && new (await import('./discovery.ts')).Discovery(mdns)
-  const network = new Network(init, transport, broadcast, accept, discovery, relays)
-  await network.open()
-  return network
-}
+export const overlayProtocols = (fleet: string): string[] =>
+  OVERLAY_VERSIONS.map((version) => protocolOf(fleet, `overlay/${version}`))
 
 /** The result of waiting for a session in `connect`. */
 type Outcome = 'member' | 'stranger' | 'gone'
@@ -142,7 +122,7 @@ export class Network implements Wires {
   readonly #transport: Transport
   readonly #gossip: Gossip
   readonly #acceptConnections: () => void
-  readonly #discovery: Discovery | undefined
+  readonly #discovery: Pick<Discovery, 'start' | 'close'> | undefined
   readonly #overlay: readonly string[]
   readonly #sessions = new Map<string, Session>()
   readonly #sweepMs: number
@@ -154,11 +134,11 @@ export class Network implements Wires {
   #closed = false
 
   constructor(
-    init: Pick<NetworkInit, 'fleet' | 'sweepMs'>,
+    init: SessionsInit,
     transport: Transport,
     gossip: Gossip,
     acceptConnections: () => void,
-    discovery?: Discovery,
+    discovery?: Pick<Discovery, 'start' | 'close'>,
     relays?: Relays
   ) {
     const { fleet } = init
@@ -170,7 +150,7 @@ export class Network implements Wires {
     this.#acceptConnections = acceptConnections
     this.#discovery = discovery
     this.relays = relays
-    this.#overlay = OVERLAY_VERSIONS.map((version) => protocolOf(fleet, `overlay/${version}`))
+    this.#overlay = overlayProtocols(fleet)
   }
 
   async open(): Promise<void> {
@@ -188,7 +168,7 @@ export class Network implements Wires {
     this.#gossip.start({
       admits: (peer) => handlers.admits?.(peer) ?? true,
       validate: (topic, bytes, from) => handlers.validate(topic, bytes, from),
-      deliver: (from, topic, bytes) => handlers.published(from, topic, bytes),
+      deliver: (from, topic, bytes) => handlers.published(from, topic, bytes, this.#listUnreached()),
       rejected: (from, topic) => this.disconnect(from, `it forwarded an invalid ${topic}`, true)
     })
     this.#endSweeps = repeat(this.#sweepMs, () => this.#closeUnused())
@@ -336,6 +316,11 @@ export class Network implements Wires {
     await this.#transport.close()
   }
 
+  #listUnreached(): string[] {
+    const partners = this.#gossip.partners()
+    return this.peers().filter((peer) => !partners.includes(peer))
+  }
+
   /** A withdrawn process must not dial, because other peers would mistake it for its replacement. */
   #checkNotWithdrawn(peer: string): void {
     if (this.#isWithdrawn) throw unreachable(peer, 'this process has withdrawn from its fleet')
@@ -373,6 +358,8 @@ export class Network implements Wires {
       const opened = await this.#openOverlay(session.peer)
       if (opened === undefined) {
         this.#settle(session, 'stranger')
+        // The member has stopped, although the libp2p node on which it ran keeps the connection open.
+        if (session.member) this.disconnect(session.peer, 'it no longer takes part in the fleet', true)
       } else if (this.#sessions.get(session.peer) !== session || session.reason !== undefined) {
         opened.wire.abort('the session ended')
       } else {
@@ -419,6 +406,8 @@ export class Network implements Wires {
       return
     }
     this.#becameMember(session)
+    // A peer on somebody else's node may have started after the connection opened.
+    void this.#openSession(session)
     let held = this.#handlers?.entered?.(wire)
     const receive = (message: Message): void | Promise<void> => {
       if (this.#sessions.get(wire.peer) !== session) return

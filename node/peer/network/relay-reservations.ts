@@ -3,11 +3,12 @@
  * members that it is connected to, and announces the addresses of those members in its annex. libp2p opens the relayed
  * connections.
  */
+
 import { circuitRelayTransport, RELAY_V2_HOP_CODEC } from '@libp2p/circuit-relay-v2'
 import type { Connection, PeerId, Transport } from '@libp2p/interface'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { isPrivate } from './addresses.ts'
-import { NEGOTIATION_TIMEOUT_MS } from './libp2p-streams.ts'
+import { NEGOTIATION_TIMEOUT_MS } from './stream-wire.ts'
 
 type Components = Parameters<ReturnType<typeof circuitRelayTransport>>[0]
 

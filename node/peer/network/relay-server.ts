@@ -4,10 +4,11 @@
  * limit the number of connections and their combined bandwidth instead. A reservation lasts as long as the connection on which
  * it was made.
  */
+
 import { circuitRelayServer } from '@libp2p/circuit-relay-v2'
 import type { AbortOptions, Connection, PeerId, Startable, Stream } from '@libp2p/interface'
-import { FlowControl } from './libp2p-streams.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
+import { FlowControl } from './stream-wire.ts'
 
 type Components = Parameters<ReturnType<typeof circuitRelayServer>>[0]
 type Library = ReturnType<ReturnType<typeof circuitRelayServer>>

@@ -2,10 +2,11 @@
  * Implements `Transport` with libp2p, using TCP, Noise encryption and yamux multiplexing (SPEC N1). The limits are high
  * enough to run a whole fleet on one host.
  */
+
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import { type Identify, identify } from '@libp2p/identify'
-import type { Connection, Libp2p, PeerId } from '@libp2p/interface'
+import type { Connection, Libp2p, PeerId, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { ping } from '@libp2p/ping'
 import { tcp } from '@libp2p/tcp'
@@ -25,15 +26,9 @@ import { DIAL_TIMEOUT_MS, Dialer } from './dialer.ts'
 import type { MulticastService } from './discovery.ts'
 import type { GossipInit } from './gossipsub.ts'
 import type { Libp2pMetrics } from './libp2p-metrics.ts'
-import {
-  CLOSE_TIMEOUT_MS,
-  coalescingNoise,
-  muxer,
-  NEGOTIATION_TIMEOUT_MS,
-  openWire,
-  StreamWire
-} from './libp2p-streams.ts'
+import { coalescingNoise, muxer, TunedWire } from './libp2p-streams.ts'
 import type { Relays } from './relays.ts'
+import { CLOSE_TIMEOUT_MS, NEGOTIATION_TIMEOUT_MS, openWire, STREAM_LIMITS } from './stream-wire.ts'
 import { type Transport, type TransportEvents, unreachable, type Wire } from './wire.ts'
 
 export interface TransportInit {
@@ -56,9 +51,10 @@ export interface TransportInit {
   maxPending?: number
 }
 
-const MAX_STREAMS_PER_PROTOCOL = 4
 const UNBOUNDED = 10_000
 const FORGET_EVERY_MS = 60 * 60_000
+
+const toWire = (stream: Stream, connection: Connection): Wire => new TunedWire(stream, connection)
 
 interface Services {
   identify: Identify
@@ -251,14 +247,11 @@ export class Libp2pTransport implements Transport {
   async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
     const connection = this.#connection(peer)
     if (connection === undefined) throw unreachable(peer, 'not connected')
-    return await openWire(connection, protocol, signal)
+    return await openWire(connection, protocol, toWire, signal)
   }
 
   async handle(protocol: string, accept: (wire: Wire) => void): Promise<void> {
-    await this.#node.handle(protocol, (stream, connection) => accept(new StreamWire(stream, connection)), {
-      maxInboundStreams: MAX_STREAMS_PER_PROTOCOL,
-      maxOutboundStreams: MAX_STREAMS_PER_PROTOCOL
-    })
+    await this.#node.handle(protocol, (stream, connection) => accept(toWire(stream, connection)), STREAM_LIMITS)
   }
 
   async unhandle(protocol: string): Promise<void> {

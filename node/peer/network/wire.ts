@@ -2,7 +2,10 @@
  * The interfaces between our protocols and the underlying network: ordered byte streams between authenticated peers,
  * and broadcast. `transport.ts` and `gossipsub.ts` implement them with libp2p. The tests have an in-memory implementation.
  */
+
 import { Refusal } from '../../../src/errors.ts'
+import { MAX_STATEMENT_BYTES } from '../../../src/statements/statement.ts'
+import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
 
 export interface WireHandlers {
   data(chunk: Uint8Array): void
@@ -92,6 +95,8 @@ export interface Transport {
 export type Verdict = 'accept' | 'ignore' | 'reject'
 export type GossipTopic = 'entry' | 'statement'
 
+export const MAX_BYTES: Record<GossipTopic, number> = { entry: MAX_ENTRY_BYTES * 2, statement: MAX_STATEMENT_BYTES }
+
 export interface GossipEvents {
   /** Whether messages are forwarded to a peer. */
   admits(peer: string): boolean
@@ -112,9 +117,11 @@ export interface Gossip {
   close(): void
 }
 
+export const protocolPrefix = (fleet: string): string => `/upstart/${fleet.slice(0, 16)}/`
+
 /** Returns the fleet-specific id of a protocol. `name` may include a version, as in `call/1.1.0`. The default version is 1.0.0. */
 export const protocolOf = (fleet: string, name: string): string =>
-  `/upstart/${fleet.slice(0, 16)}/${name.includes('/') ? name : `${name}/1.0.0`}`
+  protocolPrefix(fleet) + (name.includes('/') ? name : `${name}/1.0.0`)
 
 export function unreachable(peer: string, why: string, cause?: unknown): Refusal {
   return new Refusal('Unreachable', `peer ${peer} cannot be reached: ${why.replaceAll(`/p2p/${peer}`, '')}`, { cause })

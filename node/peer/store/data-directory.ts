@@ -115,6 +115,7 @@ export const PEER_FILES: readonly string[] = [
     'peer.sqlite',
     'peer.sqlite-journal',
     'peer.key',
+    'local.token',
     'owner',
     'ballast',
     'return-requested',

@@ -32,7 +32,7 @@ import { checkNothingDeleted } from './whole-state.ts'
  * What a backup contains in addition to the store. Caches, the disk reserve and process records are omitted, because the peer
  * recreates them.
  */
-const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'mounts', 'peer.key', 'delivered.ticket']
+const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'mounts', 'peer.key', 'local.token', 'delivered.ticket']
 /** The maximum number of attempts. The copy is retried if an upgrade makes progress between two reads of the store. */
 const MAX_TRIES = 20
 const RETRY_MS = 100

@@ -1,4 +1,5 @@
 /** Generates docs/reference/api.md, the reference of the public API, from the sources and their comments. */
+
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -32,6 +33,7 @@ const PURPOSES: Readonly<Record<string, string>> = {
     'This entry point has the parts of `Replicated`, for a class that stores its own rows, as `examples/kv` does.',
   './testing':
     'This entry point [runs objects and upgrades in memory](../tasks/classes.md#tests), under any test runner.',
+  './libp2p': 'This entry point runs a peer as [a service of your own libp2p node](../guides/libp2p.md).',
   './node':
     'This entry point lets a Node.js program [embed a peer, or call a fleet as a client](../tasks/classes.md#embed-a-peer-or-a-client).'
 }

@@ -1,4 +1,5 @@
 /** Decides which test files a run consists of. */
+
 import { globSync, readFileSync } from 'node:fs'
 import { join, relative, sep } from 'node:path'
 import { durationsOf, type Suite } from './durations.ts'
@@ -17,6 +18,7 @@ export const TIMED = [
   'test/node/peer/dashboard/',
   'test/node/peer/gateway/',
   'test/node/peer/network/',
+  'test/node/libp2p/',
   'test/node/library/program/',
   'test/node/platform/adoption/',
   'test/node/platform/applications/daemon/',

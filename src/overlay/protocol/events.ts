@@ -250,8 +250,8 @@ export type Event =
   | { type: 'unreached'; peer: string }
   /** A peer of this fleet announced itself on the local network. This provides only an address to dial. */
   | { type: 'found'; peer: string; addresses: string[] }
-  /** An entry or a statement arrived by broadcast. */
-  | { type: 'published'; from: string; topic: Topic; bytes: Uint8Array }
+  /** An entry or a statement arrived by broadcast. `unreached` lists the connected peers that take no part in broadcasts. */
+  | { type: 'published'; from: string; topic: Topic; bytes: Uint8Array; unreached?: readonly string[] }
   /** An operator submits a signed document. The core responds with an `answer` that has the same request number. */
   | { type: 'inject'; request: number; topic: Submitted; bytes: Uint8Array }
   /** A call or a response carried a log head or a digest of statements that may be newer than this peer's. */

@@ -2,6 +2,7 @@
  * One end of a connection over which individual costs are measured, run by a `Worker`. It uses the daemon's network
  * layer, piece store and signature verification in isolation.
  */
+
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -9,7 +10,8 @@ import { join } from 'node:path'
 import { createArchive } from '../../../node/peer/bundles/archive.ts'
 import { type Bundles, openBundles } from '../../../node/peer/bundles/bundles.ts'
 import { createPeerKey } from '../../../node/peer/keys/peer-key.ts'
-import { createNetwork, type Network } from '../../../node/peer/network/network.ts'
+import type { Network } from '../../../node/peer/network/network.ts'
+import { createNetwork } from '../../../node/peer/network/own-network.ts'
 import type { Message } from '../../../src/overlay/protocol/messages.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'

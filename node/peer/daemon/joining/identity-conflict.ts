@@ -2,6 +2,7 @@
  * Handles a second process that runs with this peer's identity (SPEC I8, I9). Both processes stop taking part in upgrades, and
  * only one of them keeps serving. Both report the conflict, as does every peer that notices it.
  */
+
 import type { Logger } from 'pino'
 import { attempt, CallError, Refusal } from '../../../../src/errors.ts'
 import type { DuplicateStatus } from '../../../../src/overlay/membership/duplicate-election.ts'
@@ -29,6 +30,8 @@ export interface IdentityConflictInit {
   readonly network: PeerNetwork
   readonly store: Pick<Store, 'read' | 'commit'>
   readonly log: Logger
+  /** See `OwnDuplicatesInit`. @default true */
+  readonly maySearch?: boolean
   addressesOf(peer: string): readonly string[]
   post(event: Event): void
   alarm(name: AlarmName, text: string): void
@@ -50,12 +53,12 @@ export class IdentityConflict {
 
   constructor(init: IdentityConflictInit) {
     this.#init = init
-    const { key, network, store, log, addressesOf } = init
+    const { key, network, store, log, addressesOf, maySearch } = init
     const form = attestationForm(network.fleet, key.seed)
     const failed = (error: unknown): void =>
       log.error({ error }, 'could not check whether another process has the same identity as this peer')
     this.#duplicates = new OwnDuplicates({
-      ...{ network, form, addressesOf, failed },
+      ...{ network, form, addressesOf, failed, maySearch },
       hasYielded: store.read(HAS_YIELDED).get(HAS_YIELDED) === true,
       changed: (status) => this.#changed(status)
     })

@@ -18,7 +18,8 @@ import {
   writeReply
 } from '../../../../node/peer/calls/messages.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
-import { createNetwork, type Network } from '../../../../node/peer/network/network.ts'
+import type { Network } from '../../../../node/peer/network/network.ts'
+import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import type { Wire } from '../../../../node/peer/network/wire.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'

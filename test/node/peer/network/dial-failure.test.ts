@@ -11,7 +11,8 @@ import {
   failedAddresses,
   mostTelling
 } from '../../../../node/peer/network/dial-failure.ts'
-import { createNetwork, type Network } from '../../../../node/peer/network/network.ts'
+import type { Network } from '../../../../node/peer/network/network.ts'
+import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 
 const FLEET = 'a'.repeat(64)
 const OTHER_FLEET = 'b'.repeat(64)

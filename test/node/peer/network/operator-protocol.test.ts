@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { encode } from '../../../../node/base/encoding/cbor.ts'
 import { frame, frameOf } from '../../../../node/base/encoding/frames.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
-import type { Wires } from '../../../../node/peer/network/network.ts'
-import { createNetwork, type Network } from '../../../../node/peer/network/network.ts'
+import type { Network, Wires } from '../../../../node/peer/network/network.ts'
 import {
   type ControlHandlers,
   type ControlLimits,
   openControl,
   serveControl
 } from '../../../../node/peer/network/operator-protocol.ts'
+import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import type { Wire, WireHandlers } from '../../../../node/peer/network/wire.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { FLEET, record, until } from './contract.ts'

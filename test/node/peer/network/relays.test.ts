@@ -1,16 +1,13 @@
 /** Tests members that cannot dial each other and communicate through a third member (SPEC N24). */
+
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import type { ReceivedCall } from '../../../../node/base/encoding/call.ts'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import { createCalls } from '../../../../node/peer/calls/connections.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
-import {
-  createNetwork,
-  type Network,
-  type NetworkHandlers,
-  type NetworkInit
-} from '../../../../node/peer/network/network.ts'
+import type { Network, NetworkHandlers } from '../../../../node/peer/network/network.ts'
+import { createNetwork, type NetworkInit } from '../../../../node/peer/network/own-network.ts'
 import type { RelayLimits } from '../../../../node/peer/network/relay-server.ts'
 import { ByteRateLimit } from '../../../../node/peer/network/relay-server.ts'
 import type { Message } from '../../../../src/overlay/protocol/messages.ts'

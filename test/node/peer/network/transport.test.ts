@@ -1,9 +1,11 @@
 /** Tests the libp2p transport: listening and announced addresses, buffer handling and round-trip measurement. */
+
 import assert from 'node:assert/strict'
 import type { Connection } from '@libp2p/interface'
 import { joined } from '../../../../node/base/encoding/frames.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
-import { createNetwork, type Network } from '../../../../node/peer/network/network.ts'
+import type { Network } from '../../../../node/peer/network/network.ts'
+import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import { createNode, type Node } from '../../../../node/peer/network/transport.ts'
 import type { Wire } from '../../../../node/peer/network/wire.ts'
 import { FLEET, record, until } from './contract.ts'

@@ -1,0 +1,158 @@
+/**
+ * Starts and stops a peer together with the libp2p node on which it runs (SPEC N40). The peer may stop earlier, if it fails or leaves its
+ * fleet. Nothing here ends the process, or outlives the node.
+ */
+
+import { createReadStream } from 'node:fs'
+import { type Startable, serviceCapabilities, serviceDependencies, TypedEventEmitter } from '@libp2p/interface'
+import { type Logger, pino } from 'pino'
+import { CallError, Refusal } from '../../src/errors.ts'
+import { openTrust } from '../../src/trust/trust.ts'
+import type { CallRequest, CallTarget, Declared, Value } from '../../src/versions/author-api.ts'
+import { calledObject } from '../../src/versions/called-object.ts'
+import { unreadable } from '../base/os/system-errors.ts'
+import { levelsOf } from '../peer/config/log-levels.ts'
+import { parseOptions, withOptionNames } from '../peer/config/options.ts'
+import type { StartedPeer } from '../peer/daemon/daemon.ts'
+import type { PeerOptions } from '../peer/daemon/resources.ts'
+import { BorrowedNetwork } from '../peer/network/borrowed/borrowed-network.ts'
+import type { UpstartComponents } from '../peer/network/borrowed/components.ts'
+import type { Status } from '../peer/status/report/status.ts'
+import { readRoot, startPeer } from '../platform/daemon.ts'
+import { NODE_SETTINGS, type ServedVersions, type Upstart, type UpstartEvents, type UpstartInit } from './interface.ts'
+import { VersionEvents } from './version-events.ts'
+
+const NOT_RUNNING = 'the peer on this libp2p node is not running'
+
+const rethrowWithOptionNames = (error: unknown): never => {
+  throw withOptionNames(error)
+}
+
+export class UpstartService extends TypedEventEmitter<UpstartEvents> implements Upstart, Startable {
+  readonly [Symbol.toStringTag] = 'upstart-peer'
+  readonly [serviceCapabilities] = ['upstart-peer']
+  readonly [serviceDependencies] = ['@libp2p/identify']
+  readonly #node: UpstartComponents
+  readonly #init: UpstartInit
+  #prepared: (PeerOptions & { borrowed: BorrowedNetwork }) | undefined
+  #starting: Promise<StartedPeer> | undefined
+  /** Defined only while the peer runs. */
+  #peer: StartedPeer | undefined
+
+  constructor(node: UpstartComponents, init: UpstartInit) {
+    super()
+    this.#node = node
+    this.#init = init
+  }
+
+  /** Refuses wrong options before the node listens or dials. */
+  async beforeStart(): Promise<void> {
+    const { allowAnyCaller = false, ...settings } = this.#init
+    const ofNode = NODE_SETTINGS.find((name) => name in settings)
+    if (ofNode !== undefined)
+      throw new Refusal('Usage', `upstart: ${ofNode} is not an option`, { fix: 'configure the libp2p node instead' })
+    const configuration = { ...parseOptions('upstart', settings), listen: [] }
+    const { root } = settings
+    const rootBytes = typeof root === 'string' ? await readRoot(root).catch(rethrowWithOptionNames) : root
+    const borrowed = new BorrowedNetwork(this.#node, openTrust(rootBytes), allowAnyCaller === true)
+    this.#prepared = { ...configuration, rootBytes, borrowed, log: createLog(this.#node, configuration.logLevel) }
+    await borrowed.transport.reserve()
+  }
+
+  /** The peer starts in `afterStart`, because it dials at once, and the node's other parts are still starting now. */
+  start(): void {}
+
+  async afterStart(): Promise<void> {
+    const options = this.#prepared!
+    this.#starting = startPeer({
+      ...options,
+      failed: (error) => this.#onStopped({ reason: 'failed', error: withOptionNames(error) as Error }),
+      left: () => this.#onStopped({ reason: 'left' })
+    })
+    const peer = await this.#starting.catch(rethrowWithOptionNames)
+    this.#peer = peer
+    const events = new VersionEvents(peer, this)
+    peer.watch(() => {
+      options.borrowed.neighbours.keep(peer.core.neighbours.all())
+      events.emitChanges()
+    })
+    if (options.joinTimeoutMs !== null) await peer.joined.catch(rethrowWithOptionNames)
+  }
+
+  /** The peer stops before the node closes its connections, so that running calls can still respond. */
+  async beforeStop(): Promise<void> {
+    // The failure of a start is reported by `afterStart`.
+    const peer = await this.#starting?.catch(() => undefined)
+    this.#peer = undefined
+    this.#starting = undefined
+    await peer?.close()
+    await this.#prepared?.borrowed.transport.close()
+  }
+
+  stop(): void {}
+
+  object<Class = any>(service: string, version: number, target: CallTarget = {}): Declared<Class> {
+    return calledObject((method, args) =>
+      this.call({ ...target, class: service, version, method, args })
+    ) as Declared<Class>
+  }
+
+  call(request: CallRequest): Promise<Value> {
+    return this.#peer?.call(request) ?? Promise.reject(new CallError('Unavailable', `${NOT_RUNNING}; not executed`))
+  }
+
+  async inject(file: string | Uint8Array): Promise<string> {
+    const { injectFile } = await import('../peer/bundles/injected-file.ts')
+    const chunks = readChunks(file)
+    return await injectFile(this.#running, chunks)
+      .catch(rethrowWithOptionNames)
+      .finally(() => chunks.return())
+  }
+
+  versionVectors(): Record<string, Record<string, ServedVersions>> {
+    const { peers } = this.#running.status({ abridged: true })
+    const vectorOf = ({ objects }: Status['peers'][number]) =>
+      Object.entries(objects).map(([service, { version, lowest, highest, serving }]) => [
+        service,
+        { version, lowest, highest, serving }
+      ])
+    return Object.fromEntries(
+      peers.filter(({ left }) => !left).map((one) => [one.peer, Object.fromEntries(vectorOf(one))])
+    )
+  }
+
+  status(): Status {
+    return this.#running.status()
+  }
+
+  get #running(): StartedPeer {
+    if (this.#peer !== undefined) return this.#peer
+    throw new Refusal('Usage', NOT_RUNNING, { fix: 'start the node, or restart it if the peer has emitted "stopped"' })
+  }
+
+  /** The event waits until the peer has closed, so that a listener may restart the node at once. */
+  #onStopped(detail: UpstartEvents['stopped']['detail']): void {
+    const emit = (): void => void this.safeDispatchEvent('stopped', { detail })
+    // The peer has logged any failure to close.
+    this.beforeStop().then(emit, emit)
+  }
+}
+
+async function* readChunks(file: string | Uint8Array): AsyncGenerator<Uint8Array, void> {
+  try {
+    yield* typeof file === 'string' ? createReadStream(file) : [file]
+  } catch (error) {
+    unreadable(String(file), 'pass the path or the contents of a signed file')(error)
+  }
+}
+
+/** Returns a logger that writes to the node's. */
+function createLog({ logger }: UpstartComponents, logLevel: string): Logger {
+  const log = logger.forComponent('upstart')
+  const write = (line: string): void => {
+    const { level } = JSON.parse(line) as { level: number }
+    const target = level >= pino.levels.values['warn']! ? log.error : log
+    target('%s', line.trimEnd())
+  }
+  return pino({ level: levelsOf(logLevel)!.rest, base: null, timestamp: false }, { write })
+}

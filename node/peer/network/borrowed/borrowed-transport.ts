@@ -1,0 +1,218 @@
+/**
+ * Implements `Transport` on the libp2p node of another program (SPEC N40). The connections belong to that program, so this class
+ * never closes one. It opens and closes only the streams of this fleet's protocols.
+ *
+ * For `Network`, a peer is therefore "opened" while a session with it exists, and not while a connection does. A session begins when
+ * the peer is dialled, announces the overlay protocol or opens it. It ends with the connection, or with the peer's overlay stream.
+ */
+
+import type { Connection, PeerId, Stream } from '@libp2p/interface'
+import { peerIdFromString } from '@libp2p/peer-id'
+import { setBounded } from '../../../../src/caches.ts'
+import { parseAddress } from '../dial-address.ts'
+import { dialFailureText } from '../dial-failure.ts'
+import { overlayProtocols } from '../network.ts'
+import { openWire, STREAM_LIMITS, StreamWire } from '../stream-wire.ts'
+import { protocolPrefix, type Transport, type TransportEvents, unreachable, type Wire } from '../wire.ts'
+import type { UpstartComponents } from './components.ts'
+import { isLocal, selectAddresses } from './node-addresses.ts'
+
+export interface BorrowedTransportInit {
+  peer: string
+  fleet: string
+  /** Whether the fleet's protocols are refused on connections to other hosts. */
+  isConfined: boolean
+}
+
+const CONFINED = 'it is on another host, and this fleet is open; use a private fleet, or set allowAnyCaller'
+
+const toWire = (stream: Stream, connection: Connection): Wire => new StreamWire(stream, connection)
+
+export class BorrowedTransport implements Transport {
+  readonly peer: string
+  readonly #node: UpstartComponents
+  readonly #isConfined: boolean
+  readonly #prefix: string
+  readonly #overlay: readonly string[]
+  /** The handlers of the registered protocols. A protocol that is only reserved has none yet. */
+  readonly #handlers = new Map<string, ((wire: Wire) => void) | undefined>()
+  /** The streams that arrived before `start`. libp2p limits their number for each connection. */
+  readonly #early = new Map<Stream, Connection>()
+  /** The newest overlay stream of each peer that has a session, once that peer has opened one. */
+  readonly #sessions = new Map<string, Stream | undefined>()
+  #events: TransportEvents | undefined
+  #running = new AbortController()
+
+  constructor(node: UpstartComponents, { peer, fleet, isConfined }: BorrowedTransportInit) {
+    this.peer = peer
+    this.#node = node
+    this.#isConfined = isConfined
+    this.#prefix = protocolPrefix(fleet)
+    this.#overlay = overlayProtocols(fleet)
+  }
+
+  /**
+   * Registers the overlay protocol before the node has connections. A peer of release 0.10.0 or older tries that protocol only
+   * once on each connection.
+   */
+  async reserve(): Promise<void> {
+    await Promise.all(this.#overlay.map((protocol) => this.#register(protocol)))
+  }
+
+  start(events: TransportEvents): void {
+    this.#events = events
+    const { signal } = this.#running
+    this.#node.events.addEventListener('peer:disconnect', ({ detail }) => this.#end(detail.toString()), { signal })
+    this.#node.events.addEventListener('self:peer:update', () => events.addresses(), { signal })
+    // The node may have opened its listeners while the peer was starting.
+    events.addresses()
+    for (const [stream, connection] of this.#early) this.#accept(stream, connection)
+    this.#early.clear()
+  }
+
+  /** Whether a list of a node's protocols shows that it is a peer of this fleet. */
+  isMember(protocols: readonly string[]): boolean {
+    return this.#overlay.some((protocol) => protocols.includes(protocol))
+  }
+
+  /** Begins a session with a peer, if the node has a connection to it. */
+  greet(peer: string): void {
+    if (this.#sessions.has(peer) || !this.connected(peer)) return
+    this.#sessions.set(peer, undefined)
+    this.#events?.opened(peer)
+  }
+
+  addresses(): string[] {
+    return selectAddresses(this.#node.addressManager.getAddresses())
+  }
+
+  async listen(): Promise<void> {
+    throw new Error('the listeners of a borrowed node belong to its owner')
+  }
+
+  connected(peer: string): boolean {
+    return this.#connections(peer).length > 0
+  }
+
+  inUse(peer: string, except: readonly string[]): boolean {
+    return this.#streams(peer).some(({ stream }) => !except.includes(stream.protocol))
+  }
+
+  async dial(peer: string, addresses: string[], signal?: AbortSignal): Promise<void> {
+    if (!this.connected(peer)) await this.#connect(peer, addresses, signal)
+    this.greet(peer)
+  }
+
+  async #connect(peer: string, addresses: string[], given: AbortSignal | undefined): Promise<void> {
+    const parsed = addresses.map((address) => parseAddress(peer, address))
+    if (parsed.length === 0) throw unreachable(peer, 'no address is known')
+    const targets = this.#isConfined ? parsed.filter(isLocal) : parsed
+    if (targets.length === 0) throw unreachable(peer, CONFINED)
+    try {
+      // Without a signal, the node applies its own time limit.
+      await this.#node.connectionManager.openConnection(targets, { signal: given })
+    } catch (error) {
+      throw unreachable(peer, dialFailureText(error, addresses), error)
+    }
+    if (!this.connected(peer)) throw unreachable(peer, 'the node has only a connection to it that a peer may not use')
+  }
+
+  async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
+    const connections = this.#connections(peer)
+    const connection = connections.find(({ direct }) => direct) ?? connections[0]
+    if (connection === undefined) throw unreachable(peer, 'not connected')
+    const wire = await openWire(connection, protocol, toWire, signal)
+    if (this.#events !== undefined) return wire
+    // No closing connection would end this stream.
+    wire?.abort('this peer has stopped')
+    throw unreachable(peer, 'this peer has stopped')
+  }
+
+  async handle(protocol: string, accept: (wire: Wire) => void): Promise<void> {
+    const registered = this.#register(protocol)
+    this.#handlers.set(protocol, accept)
+    await registered
+  }
+
+  async unhandle(protocol: string): Promise<void> {
+    if (this.#handlers.delete(protocol)) await this.#node.registrar.unhandle(protocol)
+  }
+
+  async hangUp(peer: string, abrupt: boolean): Promise<void> {
+    const wires = this.#streams(peer).map(({ stream, connection }) => toWire(stream, connection))
+    // `Network` expects the end of a session as a later event.
+    await Promise.all(wires.map((wire) => (abrupt ? wire.abort('session closed') : wire.close())))
+    this.#end(peer)
+  }
+
+  /** The transport can be started again afterwards. */
+  async close(): Promise<void> {
+    this.#running.abort()
+    this.#running = new AbortController()
+    this.#events = undefined
+    await Promise.all([...this.#handlers.keys()].map((protocol) => this.unhandle(protocol)))
+    const peers = this.#node.connectionManager.getConnections().map(({ remotePeer }) => remotePeer.toString())
+    await Promise.all(peers.map((peer) => this.hangUp(peer, false)))
+    this.#early.clear()
+    this.#sessions.clear()
+  }
+
+  async #register(protocol: string): Promise<void> {
+    if (this.#handlers.has(protocol)) return
+    const handler = (stream: Stream, connection: Connection): void => this.#accept(stream, connection)
+    // libp2p refuses a second handler, so two services of one fleet on the same node fail here.
+    const registered = this.#node.registrar.handle(protocol, handler, STREAM_LIMITS)
+    this.#handlers.set(protocol, undefined)
+    await registered
+  }
+
+  #accept(stream: Stream, connection: Connection): void {
+    if (!this.#mayUse(connection)) return stream.abort(new Error('this peer serves only its own host'))
+    if (this.#events === undefined) return void this.#early.set(stream, connection)
+    if (stream.status !== 'open') return
+    if (this.#overlay.includes(stream.protocol)) this.#follow(stream, connection.remotePeer.toString())
+    this.#handlers.get(stream.protocol)?.(toWire(stream, connection))
+  }
+
+  /** Ends the session together with the overlay stream of its peer. The other end may keep the connection for other protocols. */
+  #follow(stream: Stream, peer: string): void {
+    this.greet(peer)
+    this.#sessions.set(peer, stream)
+    const onEnded = (): void => {
+      if (this.#sessions.get(peer) === stream) this.#end(peer)
+    }
+    stream.addEventListener('end', onEnded)
+    stream.addEventListener('close', ({ error }) => error === undefined || onEnded())
+  }
+
+  #end(peer: string): void {
+    if (this.#sessions.delete(peer)) this.#events?.closed(peer)
+  }
+
+  /** A relay that limits a connection would cut off a session or a download. */
+  #mayUse({ status, limits, remoteAddr }: Connection): boolean {
+    if (status !== 'open' || limits !== undefined) return false
+    return !this.#isConfined || isLocal(remoteAddr)
+  }
+
+  #connections(peer: string): Connection[] {
+    return this.#node.connectionManager.getConnections(idOf(peer)).filter((one) => this.#mayUse(one))
+  }
+
+  #streams(peer: string): { stream: Stream; connection: Connection }[] {
+    return this.#connections(peer).flatMap((connection) =>
+      connection.streams
+        .filter(({ protocol }) => protocol.startsWith(this.#prefix))
+        .map((stream) => ({ stream, connection }))
+    )
+  }
+}
+
+const MAX_CACHED_IDS = 1024
+const ids = new Map<string, PeerId>()
+
+/** The router asks for the connections of a peer before each call, and parsing its id would take longer than the lookup. */
+export function idOf(peer: string): PeerId {
+  if (!ids.has(peer)) setBounded(ids, peer, peerIdFromString(peer), MAX_CACHED_IDS)
+  return ids.get(peer)!
+}

@@ -1,0 +1,123 @@
+/**
+ * Finds the peers of the fleet among those that a borrowed node discovers, by whatever means its owner has configured (SPEC N41).
+ *
+ * Discovery reports only addresses, so a node has to be dialled before identify tells its protocols. A DHT discovers strangers without
+ * end. A peer that has a session therefore dials only nodes of its local network, and every peer dials only a few nodes at a time.
+ */
+
+import type { Peer, PeerId } from '@libp2p/interface'
+import type { Multiaddr } from '@multiformats/multiaddr'
+import { setAsNewest } from '../../../../src/caches.ts'
+import { repeat } from '../../../base/os/repeating.ts'
+import { isPrivate } from '../addresses.ts'
+import type { DiscoveryEvents } from '../discovery.ts'
+import type { BorrowedTransport } from './borrowed-transport.ts'
+import type { UpstartComponents } from './components.ts'
+import { isLocal, selectAddresses } from './node-addresses.ts'
+
+const ROUND_MS = 10_000
+const DIALS_PER_ROUND = 8
+const MAX_CANDIDATES = 256
+
+/** A discovered node whose protocols are unknown. */
+interface Candidate {
+  id: PeerId
+  isNearby: boolean
+  isTried: boolean
+}
+
+export class NodeContacts {
+  readonly #node: UpstartComponents
+  readonly #transport: BorrowedTransport
+  readonly #isConfined: boolean
+  /** The candidates that were dialled least recently come first. */
+  readonly #candidates = new Map<string, Candidate>()
+  readonly #closing = new AbortController()
+  #events: DiscoveryEvents | undefined
+  #dials = 0
+
+  /** @param isConfined whether only nodes on this host are of interest */
+  constructor(node: UpstartComponents, transport: BorrowedTransport, isConfined: boolean) {
+    this.#node = node
+    this.#transport = transport
+    this.#isConfined = isConfined
+  }
+
+  start(events: DiscoveryEvents): void {
+    this.#events = events
+    const { signal } = this.#closing
+    const onUpdate = ({ detail }: CustomEvent<{ peer: Peer; previous?: Peer }>): void => {
+      if (summarize(detail.peer) !== summarize(detail.previous)) this.#consider(detail.peer)
+    }
+    this.#node.events.addEventListener('peer:update', onUpdate, { signal })
+    // A peer that connects again may change nothing in the store.
+    this.#node.events.addEventListener('peer:identify', ({ detail }) => this.#greet(detail.peerId, detail.protocols), {
+      signal
+    })
+    signal.addEventListener(
+      'abort',
+      repeat(ROUND_MS, () => this.#beginRound())
+    )
+    // The node reports no peer that it has stored in an earlier run, or has found while this peer was starting.
+    this.#node.peerStore
+      .all({ signal })
+      .then((peers) => {
+        for (const peer of peers) this.#consider(peer)
+      })
+      .catch((error: unknown) => this.#log('the stored peers cannot be read', error))
+  }
+
+  close(): void {
+    this.#closing.abort()
+  }
+
+  #consider({ id, protocols, addresses }: Peer): void {
+    const peer = id.toString()
+    if (peer === this.#transport.peer || this.#closing.signal.aborted) return
+    const usable = addresses.map(({ multiaddr }) => multiaddr).filter((one) => !this.#isConfined || isLocal(one))
+    this.#candidates.delete(peer)
+    if (usable.length === 0) return
+    if (this.#transport.isMember(protocols)) {
+      this.#greet(id, protocols)
+      this.#events?.found(peer, selectAddresses(usable.map((address) => withPeer(address, peer))))
+    } else if (protocols.length === 0) {
+      const isNearby = usable.some((address) => isPrivate(address) || isLocal(address))
+      setAsNewest(this.#candidates, peer, { id, isNearby, isTried: false }, MAX_CANDIDATES)
+      this.#dialCandidates(({ isTried }) => !isTried)
+    }
+  }
+
+  #greet(id: PeerId, protocols: readonly string[]): void {
+    if (this.#transport.isMember(protocols)) this.#transport.greet(id.toString())
+  }
+
+  /** A node that could not be reached is dialled again only while this peer has found nobody. */
+  #beginRound(): void {
+    this.#dials = 0
+    this.#dialCandidates(({ isTried }) => !isTried || this.#events!.alone())
+  }
+
+  #dialCandidates(isDue: (candidate: Candidate) => boolean): void {
+    const isAlone = this.#events!.alone()
+    const due = [...this.#candidates].filter(([, one]) => (isAlone || one.isNearby) && isDue(one))
+    for (const [peer, candidate] of due.slice(0, DIALS_PER_ROUND - this.#dials)) {
+      this.#dials += 1
+      setAsNewest(this.#candidates, peer, { ...candidate, isTried: true }, MAX_CANDIDATES)
+      const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ROUND_MS)])
+      this.#node.connectionManager
+        .openConnection(candidate.id, { signal })
+        .catch((error: unknown) => this.#log(`the discovered node ${peer} cannot be reached`, error))
+    }
+  }
+
+  #log(what: string, error: unknown): void {
+    this.#node.logger.forComponent('upstart')('%s: %s', what, String(error))
+  }
+}
+
+/** The store also reports changes to tags and to the time of the last dial. */
+const summarize = (peer: Peer | undefined): string =>
+  JSON.stringify([peer?.protocols, peer?.addresses.map(({ multiaddr }) => multiaddr.toString())])
+
+const withPeer = (address: Multiaddr, peer: string): Multiaddr =>
+  address.toString().endsWith(`/p2p/${peer}`) ? address : address.encapsulate(`/p2p/${peer}`)

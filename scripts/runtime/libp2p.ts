@@ -1,0 +1,1 @@
+export * from '../../node/libp2p.ts'

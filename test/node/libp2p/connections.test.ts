@@ -1,0 +1,155 @@
+import assert from 'node:assert/strict'
+import { gossipsub } from '@chainsafe/libp2p-gossipsub'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import type { Libp2p } from '@libp2p/interface'
+import { multiaddr } from '@multiformats/multiaddr'
+import { encode } from '../../../node/base/encoding/cbor.ts'
+import { overlayProtocols } from '../../../node/peer/network/network.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import {
+  addressesOf,
+  isTagged,
+  Nodes,
+  openChat,
+  record,
+  type ServiceNode,
+  streamsBetween,
+  untilNeighbours
+} from './nodes.ts'
+
+describe('the libp2p service among the connections of its node (SPEC N40 to N43)', () => {
+  afterEach(() => nodes.stop())
+  const fleet = LiveFleet.ofEachTest()
+  const nodes = new Nodes(fleet)
+  const knows = (node: ServiceNode, peer: unknown) => String(peer) in node.services.upstart.versionVectors()
+  /** This is what libp2p does with the report of a discovery mechanism. */
+  const discover = (node: Libp2p, other: Libp2p) =>
+    node.peerStore.merge(other.peerId, { multiaddrs: other.getMultiaddrs() })
+
+  it('N41: a discovered member becomes a neighbour, and a stranger gets no stream', async () => {
+    const a = await nodes.start('a')
+    const b = await nodes.start('b')
+    const stranger = await nodes.stranger()
+    await discover(a, stranger)
+    await until('the stranger is identified', async () => (await a.peerStore.get(stranger.peerId)).protocols.length > 0)
+    let opened = 0
+    for (const protocol of overlayProtocols(fleet.keys.trust.fleet))
+      await stranger.handle(protocol, () => void opened++)
+    await discover(a, b)
+    await untilNeighbours(a, b)
+    assert.deepEqual([opened, await isTagged(a, stranger)], [0, false])
+  })
+
+  it('N41: a member that the node has stored before the start is found', async () => {
+    const a = await nodes.start('a')
+    const b = await nodes.start('b', {}, { start: false })
+    await discover(b, a)
+    await b.start()
+    await untilNeighbours(a, b)
+  })
+
+  it("N40: the node's gater applies to the dials of the peer", async () => {
+    const a = await nodes.start('a')
+    let asked = 0
+    const connectionGater = { denyDialPeer: () => ++asked > 0 }
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) }, { connectionGater })
+    await until('the gater is asked', () => asked > 0)
+    await until('the dial has failed', () => JSON.stringify(b.services.upstart.status().problems).includes('bootstrap'))
+    assert.deepEqual(a.getConnections(), [])
+  })
+
+  it("N40: the node's pruning spares a neighbour", async () => {
+    const a = await nodes.start('a', {}, { connectionManager: { maxConnections: 2 } })
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) })
+    await untilNeighbours(a, b)
+    const [kept] = a.getConnections(b.peerId)
+    const pruned: string[] = []
+    a.addEventListener('connection:prune', ({ detail }) =>
+      pruned.push(...detail.map(({ remotePeer }) => `${remotePeer}`))
+    )
+    for (let count = 0; count < 2; count++) await a.dial((await nodes.stranger()).getMultiaddrs())
+    await until('a connection is pruned', () => pruned.length > 0)
+    assert.deepEqual([pruned.includes(`${b.peerId}`), kept!.status], [false, 'open'])
+  })
+
+  it('N40: a malformed message ends the session, but not the connection', async () => {
+    const a = await nodes.start('a')
+    const stranger = await nodes.stranger()
+    const echo = await openChat(stranger, a)
+    const stream = await stranger.dialProtocol(a.peerId, overlayProtocols(fleet.keys.trust.fleet)[0]!)
+    const payload = encode({ kind: 'nonsense' })
+    stream.send(Uint8Array.of(0, 0, 0, payload.length, ...payload))
+    await until('the stream is reset', () => stream.status === 'reset')
+    await echo()
+  })
+
+  it('N40: a peer that leaves emits "stopped", and its node keeps its connections', async () => {
+    const a = await nodes.start('a')
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) })
+    await untilNeighbours(a, b)
+    const echo = await openChat(a, b)
+    const stopped = record(b, 'stopped')
+    await a.services.upstart.inject(fleet.statement({ what: 'leave', peer: `${b.peerId}` }))
+    await until('the peer has stopped', () => stopped.length > 0)
+    assert.deepEqual(stopped, [{ reason: 'left' }])
+    await until(
+      'no stream and no tag is left',
+      async () => streamsBetween(a, b).length === 0 && !(await isTagged(a, b))
+    )
+    assert.deepEqual([b.status, await isTagged(b, a), knows(a, b.peerId)], ['started', false, false])
+    await echo()
+  })
+
+  it('N40: of two nodes with one key, one emits "stopped" with the cause', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const common = await fleet.embed('common', null)
+    const first = await nodes.start('first', { bootstrap: common.addresses() }, { privateKey })
+    const stopped = record(first, 'stopped')
+    await until('the first has joined', () => knows(first, common.id))
+    const second = await nodes.start('second', {}, { privateKey })
+    const alsoStopped = record(second, 'stopped')
+    await second.dial(multiaddr(common.addresses()[0]!))
+    await until('one has stopped', () => stopped.length + alsoStopped.length > 0)
+    const [detail, ...others] = [...stopped, ...alsoStopped]
+    assert.deepEqual([detail!.reason, others, first.status, second.status], ['failed', [], 'started', 'started'])
+    assert.match((detail as { error: Error }).error.message, /same identity.*privateKey/)
+  })
+
+  it("N42: a command crosses a chain of both kinds of peer, and leaves the owner's gossipsub alone", async () => {
+    const daemon = await fleet.embed('daemon', null)
+    const a = await nodes.start('a', { bootstrap: daemon.addresses() }, { services: { pubsub: gossipsub() } })
+    const connectionGater = { denyDialPeer: (peer: unknown) => `${peer}` === daemon.id }
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) }, { connectionGater, addresses: { listen: [] } })
+    await untilNeighbours(a, b)
+    await until('the ends know each other', () => knows(b, daemon.id))
+    await b.services.upstart.inject(fleet.statement({ what: 'pause', target: null }))
+    await until('the daemon has the pause', () => daemon.status().pauses.length === 1)
+    await daemon.injection.statement(fleet.statement({ what: 'pause', target: null }))
+    await until('the node has the pause', () => b.services.upstart.status().pauses.length === 2)
+    assert.deepEqual((a.services as any).pubsub.getTopics(), [])
+  })
+
+  it('N43: in an open fleet, a peer dials no other host', async () => {
+    const peer = (await nodes.stranger()).peerId
+    let dials = 0
+    const connectionGater = { denyDialPeer: () => ++dials > 0 }
+    const a = await nodes.start('a', { bootstrap: [`/ip4/203.0.113.1/tcp/4001/p2p/${peer}`] }, { connectionGater })
+    await until('the status names the option', () =>
+      JSON.stringify(a.services.upstart.status().problems).includes('allowAnyCaller')
+    )
+    assert.equal(dials, 0)
+  })
+
+  it('N40: a damaged store is repaired through the node', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const a = await nodes.start('a')
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) }, { privateKey })
+    await a.services.upstart.inject(fleet.statement({ what: 'pause', target: null, note: 'a note to damage' } as never))
+    await until('it has the pause', () => b.services.upstart.status().pauses.length === 1)
+    await b.stop()
+    assert.ok((await fleet.rot('b', 'a note to damage')) > 0)
+    await b.start()
+    assert.equal(b.services.upstart.status().pauses.length, 1)
+    await untilNeighbours(a, b)
+  })
+})

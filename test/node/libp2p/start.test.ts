@@ -1,0 +1,123 @@
+import assert from 'node:assert/strict'
+import { globSync, readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { circuitRelayTransport } from '@libp2p/circuit-relay-v2'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import { tcp } from '@libp2p/tcp'
+import { multiaddr } from '@multiformats/multiaddr'
+import { createPeer } from '../../../node/index.ts'
+import { upstart } from '../../../node/libp2p.ts'
+import { withOptionNames } from '../../../node/peer/config/options.ts'
+import { selectAddresses } from '../../../node/peer/network/borrowed/node-addresses.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { LiveFleet } from '../../harness/fleet.ts'
+import { FAR, testFleet } from '../../src/upgrade/fleet.ts'
+import { inProcess } from '../cli/in-process.ts'
+import { addressesOf, Nodes } from './nodes.ts'
+
+describe('the start of the libp2p service (SPEC N40, N43)', () => {
+  afterEach(() => nodes.stop())
+  const fleet = LiveFleet.ofEachTest()
+  const nodes = new Nodes(fleet)
+  const run = (...args: string[]) => inProcess(fleet.directory, args, 'upstart')
+
+  it('N40: the key is not copied to disk, and another key is refused', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const node = await nodes.start('a', {}, { privateKey })
+    assert.equal(node.services.upstart.status().peer, node.peerId.toString())
+    await node.stop()
+    const seed = Buffer.from(privateKey.raw.subarray(0, 32))
+    const files = globSync(join(fleet.directory, 'a/**')).filter((path) => statSync(path).isFile())
+    const hasKey = (path: string) => [seed, seed.toString('hex')].some((form) => readFileSync(path).includes(form))
+    assert.ok(files.length > 0)
+    assert.deepEqual(files.filter(hasKey), [])
+    await assert.rejects(nodes.start('a'), { name: 'Usage', fix: /privateKey/ })
+    const asDaemon = createPeer({ data: join(fleet.directory, 'a'), root: fleet.keys.rootBytes })
+    await assert.rejects(asDaemon, { fix: /libp2p node/ })
+    await nodes.start('a', {}, { privateKey })
+  })
+
+  it('a key that is not Ed25519 is refused', async () => {
+    const privateKey = await generateKeyPair('secp256k1')
+    await assert.rejects(nodes.start('a', {}, { privateKey }), { name: 'Usage', fix: /Ed25519 .* privateKey/ })
+  })
+
+  it('a node without identify is refused', async () => {
+    const services = { upstart: upstart({ data: join(fleet.directory, 'a'), root: fleet.keys.rootBytes }) }
+    await assert.rejects(nodes.stranger({ services }), { name: 'UnmetServiceDependenciesError' })
+  })
+
+  it('N43: an open fleet is refused on a node that strangers can reach', async () => {
+    const refusal = { name: 'Usage', fix: /allowAnyCaller/ }
+    const loopback = '/ip4/127.0.0.1/tcp/0'
+    const announced = { listen: [loopback], announce: ['/ip4/203.0.113.1/tcp/4001'] }
+    for (const addresses of [{ listen: ['/ip4/0.0.0.0/tcp/0'] }, { listen: [loopback, '/p2p-circuit'] }, announced])
+      await assert.rejects(nodes.start('a', {}, { addresses, transports: [tcp(), circuitRelayTransport()] }), refusal)
+    await nodes.start('a', { allowAnyCaller: true }, { addresses: announced })
+  })
+
+  it('errors name options instead of flags', async () => {
+    const root = testFleet(0, FAR, true).rootBytes
+    const cases = [
+      [{ root: join(fleet.directory, 'missing.json') }, /^the option root .*missing\.json.*upstart root new --root/s],
+      [{ root }, /upstart admit 12D3.*the option ticket/s],
+      [{ memoryLimitMib: 1 }, /^upstart: memoryLimitMib: /],
+      [{ listen: [] }, /listen is not an option/],
+      [
+        { joinTimeoutMs: 1000, bootstrap: [`/ip4/127.0.0.1/tcp/1/p2p/${(await nodes.stranger()).peerId}`] },
+        /joinTimeoutMs/
+      ]
+    ] as const
+    for (const [index, [init, message]] of cases.entries())
+      await assert.rejects(nodes.start(`p${index}`, init as never), { message })
+    const quoted = new Refusal('Usage', 'a--data is wrong', { fix: 'run "upstart return --data a"' })
+    assert.equal(withOptionNames(quoted), quoted)
+  })
+
+  it('N40: the process gets no signal handlers, and the node can start again', async () => {
+    const listeners = () => process.eventNames().map((name) => [name, process.listenerCount(name as never)])
+    const before = listeners()
+    const node = await nodes.start('a')
+    assert.deepEqual(listeners(), before)
+    await node.stop()
+    assert.deepEqual(
+      node.getProtocols().filter((one) => one.startsWith('/upstart/')),
+      []
+    )
+    await assert.rejects(node.services.upstart.object('IntSet', 1).contains(1), { name: 'Unavailable' })
+    assert.throws(() => node.services.upstart.status(), { name: 'Usage' })
+    await node.start()
+    assert.equal(node.services.upstart.status().name, 'a')
+  })
+
+  it('a lock works without the key, and a backup says that it lacks the key', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const node = await nodes.start('a', {}, { privateKey })
+    const locked = await run(
+      'lock',
+      '--for',
+      '1h',
+      '--data',
+      'a',
+      '--root',
+      'root.json',
+      '--peer',
+      addressesOf(node)[0]!
+    )
+    assert.deepEqual([locked.code, node.services.upstart.status().locks.length], [0, 1], locked.error)
+    const backup = await run('backup', 'saved', '--data', 'a')
+    assert.match(backup.out, /lacks the peer's private key/, backup.error)
+    const restored = await run('restore', 'saved', '--data', 'b')
+    assert.equal(restored.code, 0, restored.error)
+    await node.stop()
+    await assert.rejects(nodes.start('b'), { fix: /privateKey/ })
+    await nodes.start('b', {}, { privateKey })
+  })
+
+  it('the published addresses fit into a record, with TCP first', () => {
+    const sockets = Array.from({ length: 9 }, (_, at) => `/ip4/10.0.0.${at + 1}/tcp/1/ws`)
+    const long = `/dns4/${'a.'.repeat(100)}example/tcp/1`
+    const all = [long, '/ip4/127.0.0.1/tcp/1', ...sockets, '/ip4/10.0.0.1/tcp/2']
+    assert.deepEqual(selectAddresses(all.map((one) => multiaddr(one))), ['/ip4/10.0.0.1/tcp/2', ...sockets.slice(0, 7)])
+  })
+})
