@@ -38,7 +38,7 @@ export interface UpstartEvents {
   'version:new': CustomEvent<{ version: number; services: string[] }>
   /** A service on this peer has begun to serve another version. */
   'version:installed': CustomEvent<{ service: string; version: number }>
-  /** The roll-out of a version has halted, on this peer or on another one. */
+  /** The roll-out of a service's newest version cannot continue until an operator acts, as after a failed canary or a pause. */
   'version:halted': CustomEvent<{ service: string; version: number; reason: string }>
   /** The peer has failed or has left its fleet, and its services have stopped. The node keeps running. `node.stop()` does not emit this. */
   stopped: CustomEvent<{ reason: 'left' } | { reason: 'failed'; error: Error }>

@@ -22,6 +22,8 @@ import { readRoot, startPeer } from '../platform/daemon.ts'
 import { NODE_SETTINGS, type ServedVersions, type Upstart, type UpstartEvents, type UpstartInit } from './interface.ts'
 import { VersionEvents } from './version-events.ts'
 
+type ServiceOptions = PeerOptions & { borrowed: BorrowedNetwork }
+
 const NOT_RUNNING = 'the peer on this libp2p node is not running'
 
 const rethrowWithOptionNames = (error: unknown): never => {
@@ -34,8 +36,8 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   readonly [serviceDependencies] = ['@libp2p/identify']
   readonly #node: UpstartComponents
   readonly #init: UpstartInit
-  #prepared: (PeerOptions & { borrowed: BorrowedNetwork }) | undefined
-  #starting: Promise<StartedPeer> | undefined
+  /** Defined from the node's start until the peer has closed. */
+  #run: { options: ServiceOptions; starting: Promise<StartedPeer> } | undefined
   /** Defined only while the peer runs. */
   #peer: StartedPeer | undefined
 
@@ -45,48 +47,38 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
     this.#init = init
   }
 
-  /** Refuses wrong options before the node listens or dials. */
+  /**
+   * The peer starts before the node has any connection, because a daemon of release 0.10.0 or older tries the overlay protocol only once
+   * on each. A refusal then also finds the node with nothing to close. Only the repair of a damaged store has to wait for the node.
+   */
   async beforeStart(): Promise<void> {
-    const { allowAnyCaller = false, ...settings } = this.#init
-    const ofNode = NODE_SETTINGS.find((name) => name in settings)
-    if (ofNode !== undefined)
-      throw new Refusal('Usage', `upstart: ${ofNode} is not an option`, { fix: 'configure the libp2p node instead' })
-    const configuration = { ...parseOptions('upstart', settings), listen: [] }
-    const { root } = settings
-    const rootBytes = typeof root === 'string' ? await readRoot(root).catch(rethrowWithOptionNames) : root
-    const borrowed = new BorrowedNetwork(this.#node, openTrust(rootBytes), allowAnyCaller === true)
-    this.#prepared = { ...configuration, rootBytes, borrowed, log: createLog(this.#node, configuration.logLevel) }
-    await borrowed.transport.reserve()
+    const options = await this.#readOptions().catch(rethrowWithOptionNames)
+    const starting = this.#startPeer(options).catch(rethrowWithOptionNames)
+    this.#run = { options, starting }
+    await Promise.race([starting, options.borrowed.needed])
   }
 
-  /** The peer starts in `afterStart`, because it dials at once, and the node's other parts are still starting now. */
   start(): void {}
 
   async afterStart(): Promise<void> {
-    const options = this.#prepared!
-    this.#starting = startPeer({
-      ...options,
-      failed: (error) => this.#onStopped({ reason: 'failed', error: withOptionNames(error) as Error }),
-      left: () => this.#onStopped({ reason: 'left' })
-    })
-    const peer = await this.#starting.catch(rethrowWithOptionNames)
-    this.#peer = peer
-    const events = new VersionEvents(peer, this)
-    peer.watch(() => {
-      options.borrowed.neighbours.keep(peer.core.neighbours.all())
-      events.emitChanges()
-    })
+    // The peer may have stopped already.
+    if (this.#run === undefined) return
+    const { options, starting } = this.#run
+    options.borrowed.releaseDials()
+    const peer = await starting
     if (options.joinTimeoutMs !== null) await peer.joined.catch(rethrowWithOptionNames)
   }
 
   /** The peer stops before the node closes its connections, so that running calls can still respond. */
   async beforeStop(): Promise<void> {
-    // The failure of a start is reported by `afterStart`.
-    const peer = await this.#starting?.catch(() => undefined)
+    const run = this.#run
+    if (run === undefined) return
+    run.options.borrowed.releaseDials()
+    // The failure of a start is reported by `beforeStart` or `afterStart`.
+    const peer = await run.starting.catch(() => undefined)
     this.#peer = undefined
-    this.#starting = undefined
     await peer?.close()
-    await this.#prepared?.borrowed.transport.close()
+    if (this.#run === run) this.#run = undefined
   }
 
   stop(): void {}
@@ -123,6 +115,32 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
 
   status(): Status {
     return this.#running.status()
+  }
+
+  async #readOptions(): Promise<ServiceOptions> {
+    const { allowAnyCaller, ...settings } = this.#init
+    const ofNode = NODE_SETTINGS.find((name) => name in settings)
+    if (ofNode !== undefined)
+      throw new Refusal('Usage', `upstart: ${ofNode} is not an option`, { fix: 'configure the libp2p node instead' })
+    const configuration = { ...parseOptions('upstart', settings), listen: [] }
+    const rootBytes = typeof settings.root === 'string' ? await readRoot(settings.root) : settings.root
+    const borrowed = new BorrowedNetwork(this.#node, openTrust(rootBytes), allowAnyCaller === true)
+    return { ...configuration, rootBytes, borrowed, log: createLog(this.#node, configuration.logLevel) }
+  }
+
+  async #startPeer(options: ServiceOptions): Promise<StartedPeer> {
+    const peer = await startPeer({
+      ...options,
+      failed: (error) => this.#onStopped({ reason: 'failed', error: withOptionNames(error) as Error }),
+      left: () => this.#onStopped({ reason: 'left' })
+    })
+    const events = new VersionEvents(peer, this)
+    peer.watch(() => {
+      options.borrowed.neighbours.keep(peer.core.neighbours.all())
+      events.emitChanges()
+    })
+    this.#peer = peer
+    return peer
   }
 
   get #running(): StartedPeer {

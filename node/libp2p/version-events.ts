@@ -2,6 +2,8 @@
 
 import type { TypedEventTarget } from '@libp2p/interface'
 import type { StartedPeer } from '../peer/daemon/daemon.ts'
+import { findNewestOf } from '../peer/status/remedies/version-remedies.ts'
+import { forecast } from '../peer/status/rollout/forecast.ts'
 import type { UpstartEvents } from './interface.ts'
 
 export class VersionEvents {
@@ -48,11 +50,18 @@ export class VersionEvents {
 
   /** A halt that still holds is reported once after a restart too, because it needs an operator. */
   #emitHalted(): void {
-    const { halts = [] } = this.#peer.status({ abridged: true })
+    const status = this.#peer.status({ abridged: true })
     const before = this.#halts
-    this.#halts = new Set(halts.map(({ object, version }) => `${object}@${version}`))
-    for (const { object: service, version, text: reason } of halts)
-      if (!before.has(`${service}@${version}`))
-        this.#target.safeDispatchEvent('version:halted', { detail: { service, version, reason } })
+    this.#halts = new Set()
+    for (const { object: service } of status.tally.objects) {
+      const newest = findNewestOf(status, service)
+      if (newest === undefined) continue
+      const { state, text, cause } = forecast(status, newest.hash)
+      if (state !== 'needs-operator') continue
+      const key = `${service} ${newest.hash}`
+      this.#halts.add(key)
+      const detail = { service, version: newest.version, reason: cause === null ? text : `${text}: ${cause}` }
+      if (!before.has(key)) this.#target.safeDispatchEvent('version:halted', { detail })
+    }
   }
 }

@@ -12,8 +12,8 @@ export function parseOptions(caller: string, options: { root: Uint8Array | strin
   throw new Refusal('Usage', [caller, issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))
 }
 
-/** Commands are quoted, and keep their flags. */
-const QUOTE_OR_FLAG = /"[^"]*"|(?<=^|[\s(])--([a-z-]+)(?: FILE\b)?/g
+/** Commands keep their flags. A message quotes them, or puts them between a colon and a semicolon. */
+const QUOTE_OR_FLAG = /"[^"]*"|: upstart [^;]*|(?<=^|[\s(])--([a-z-]+)(?: FILE\b)?/g
 
 function nameOptions(text: string): string {
   return text.replaceAll(QUOTE_OR_FLAG, (found, flag) => {

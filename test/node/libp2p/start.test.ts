@@ -95,6 +95,8 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     const node = await nodes.start('a', {}, { privateKey })
     const locked = await run(
       'lock',
+      '--reason',
+      'a test',
       '--for',
       '1h',
       '--data',

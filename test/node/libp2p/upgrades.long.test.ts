@@ -70,7 +70,8 @@ describe('upgrades on libp2p nodes with the service (SPEC N40; real processes)',
     ])
     await writeFile(join(source, 'transform.ts'), "export default () => { throw new Error('no such luck') }")
     await upstart.inject((await fleet.pack('', source)).path)
-    await until('the halt is reported', () => halted.length > 0)
+    await until('the halt is reported', () => halted.length > 0, 90_000)
+    assert.match(halted[0]!.reason, /no such luck/)
     assert.deepEqual(
       halted.map(({ service, version }) => [service, version]),
       [['IntSet', 2]]

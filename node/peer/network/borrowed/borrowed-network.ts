@@ -20,6 +20,8 @@ export class BorrowedNetwork {
   readonly #node: UpstartComponents
   readonly #fleet: string
   readonly #isConfined: boolean
+  readonly #needed = Promise.withResolvers<void>()
+  readonly #nodeRuns = Promise.withResolvers<void>()
 
   /** @throws Refusal Usage if the node's key is unfit, or if strangers could call an open fleet */
   constructor(node: UpstartComponents, { fleet, isPrivate }: Trust, allowAnyCaller: boolean) {
@@ -29,8 +31,27 @@ export class BorrowedNetwork {
     // Even a node that listens only on loopback may dial strangers, who can then open streams to it.
     this.#isConfined = !isPrivate && !allowAnyCaller
     if (this.#isConfined) checkLocal(node)
-    this.transport = new BorrowedTransport(node, { peer: this.key.peer, fleet, isConfined: this.#isConfined })
+    const untilNodeRuns = (): Promise<void> => {
+      this.#needed.resolve()
+      return this.#nodeRuns.promise
+    }
+    this.transport = new BorrowedTransport(node, {
+      peer: this.key.peer,
+      fleet,
+      isConfined: this.#isConfined,
+      untilNodeRuns
+    })
     this.neighbours = new KeptNeighbours(node, this.transport, fleet)
+  }
+
+  /** Resolves when a dial is waiting for the node. */
+  get needed(): Promise<void> {
+    return this.#needed.promise
+  }
+
+  /** Lets the waiting dials go on. They fail if the node has not started after all. */
+  releaseDials(): void {
+    this.#nodeRuns.resolve()
   }
 
   async openNetwork(): Promise<Network> {

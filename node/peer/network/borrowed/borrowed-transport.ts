@@ -8,6 +8,7 @@
 
 import type { Connection, PeerId, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
+import type { Multiaddr } from '@multiformats/multiaddr'
 import { setBounded } from '../../../../src/caches.ts'
 import { parseAddress } from '../dial-address.ts'
 import { dialFailureText } from '../dial-failure.ts'
@@ -22,6 +23,8 @@ export interface BorrowedTransportInit {
   fleet: string
   /** Whether the fleet's protocols are refused on connections to other hosts. */
   isConfined: boolean
+  /** Resolves when the node can dial. The peer starts before the rest of the node. */
+  untilNodeRuns(): Promise<void>
 }
 
 const CONFINED = 'it is on another host, and this fleet is open; use a private fleet, or set allowAnyCaller'
@@ -34,40 +37,28 @@ export class BorrowedTransport implements Transport {
   readonly #isConfined: boolean
   readonly #prefix: string
   readonly #overlay: readonly string[]
-  /** The handlers of the registered protocols. A protocol that is only reserved has none yet. */
-  readonly #handlers = new Map<string, ((wire: Wire) => void) | undefined>()
-  /** The streams that arrived before `start`. libp2p limits their number for each connection. */
-  readonly #early = new Map<Stream, Connection>()
+  readonly #protocols = new Set<string>()
+  readonly #untilNodeRuns: () => Promise<void>
   /** The newest overlay stream of each peer that has a session, once that peer has opened one. */
   readonly #sessions = new Map<string, Stream | undefined>()
   #events: TransportEvents | undefined
   #running = new AbortController()
 
-  constructor(node: UpstartComponents, { peer, fleet, isConfined }: BorrowedTransportInit) {
+  constructor(node: UpstartComponents, { peer, fleet, isConfined, untilNodeRuns }: BorrowedTransportInit) {
     this.peer = peer
     this.#node = node
     this.#isConfined = isConfined
+    this.#untilNodeRuns = untilNodeRuns
     this.#prefix = protocolPrefix(fleet)
     this.#overlay = overlayProtocols(fleet)
-  }
-
-  /**
-   * Registers the overlay protocol before the node has connections. A peer of release 0.10.0 or older tries that protocol only
-   * once on each connection.
-   */
-  async reserve(): Promise<void> {
-    await Promise.all(this.#overlay.map((protocol) => this.#register(protocol)))
   }
 
   start(events: TransportEvents): void {
     this.#events = events
     const { signal } = this.#running
     this.#node.events.addEventListener('peer:disconnect', ({ detail }) => this.#end(detail.toString()), { signal })
-    this.#node.events.addEventListener('self:peer:update', () => events.addresses(), { signal })
-    // The node may have opened its listeners while the peer was starting.
-    events.addresses()
-    for (const [stream, connection] of this.#early) this.#accept(stream, connection)
-    this.#early.clear()
+    for (const type of ['transport:listening', 'self:peer:update'] as const)
+      this.#node.events.addEventListener(type, () => events.addresses(), { signal })
   }
 
   /** Whether a list of a node's protocols shows that it is a peer of this fleet. */
@@ -77,9 +68,9 @@ export class BorrowedTransport implements Transport {
 
   /** Begins a session with a peer, if the node has a connection to it. */
   greet(peer: string): void {
-    if (this.#sessions.has(peer) || !this.connected(peer)) return
+    if (this.#events === undefined || this.#sessions.has(peer) || !this.connected(peer)) return
     this.#sessions.set(peer, undefined)
-    this.#events?.opened(peer)
+    this.#events.opened(peer)
   }
 
   addresses(): string[] {
@@ -103,18 +94,23 @@ export class BorrowedTransport implements Transport {
     this.greet(peer)
   }
 
-  async #connect(peer: string, addresses: string[], given: AbortSignal | undefined): Promise<void> {
+  async #connect(peer: string, addresses: string[], signal: AbortSignal | undefined): Promise<void> {
     const parsed = addresses.map((address) => parseAddress(peer, address))
     if (parsed.length === 0) throw unreachable(peer, 'no address is known')
     const targets = this.#isConfined ? parsed.filter(isLocal) : parsed
     if (targets.length === 0) throw unreachable(peer, CONFINED)
     try {
-      // Without a signal, the node applies its own time limit.
-      await this.#node.connectionManager.openConnection(targets, { signal: given })
+      await this.openConnection(targets, signal)
     } catch (error) {
       throw unreachable(peer, dialFailureText(error, addresses), error)
     }
     if (!this.connected(peer)) throw unreachable(peer, 'the node has only a connection to it that a peer may not use')
+  }
+
+  /** Dials through the node's connection manager, so that its gaters and limits apply. Without a signal, so does its time limit. */
+  async openConnection(target: PeerId | Multiaddr[], signal: AbortSignal | undefined): Promise<void> {
+    await this.#untilNodeRuns()
+    await this.#node.connectionManager.openConnection(target, { signal })
   }
 
   async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
@@ -129,13 +125,14 @@ export class BorrowedTransport implements Transport {
   }
 
   async handle(protocol: string, accept: (wire: Wire) => void): Promise<void> {
-    const registered = this.#register(protocol)
-    this.#handlers.set(protocol, accept)
-    await registered
+    const handler = (stream: Stream, connection: Connection): void => this.#accept(stream, connection, accept)
+    // libp2p refuses a second handler, so two services of one fleet on the same node fail here.
+    await this.#node.registrar.handle(protocol, handler, STREAM_LIMITS)
+    this.#protocols.add(protocol)
   }
 
   async unhandle(protocol: string): Promise<void> {
-    if (this.#handlers.delete(protocol)) await this.#node.registrar.unhandle(protocol)
+    if (this.#protocols.delete(protocol)) await this.#node.registrar.unhandle(protocol)
   }
 
   async hangUp(peer: string, abrupt: boolean): Promise<void> {
@@ -150,28 +147,17 @@ export class BorrowedTransport implements Transport {
     this.#running.abort()
     this.#running = new AbortController()
     this.#events = undefined
-    await Promise.all([...this.#handlers.keys()].map((protocol) => this.unhandle(protocol)))
+    await Promise.all([...this.#protocols].map((protocol) => this.unhandle(protocol)))
     const peers = this.#node.connectionManager.getConnections().map(({ remotePeer }) => remotePeer.toString())
     await Promise.all(peers.map((peer) => this.hangUp(peer, false)))
-    this.#early.clear()
     this.#sessions.clear()
   }
 
-  async #register(protocol: string): Promise<void> {
-    if (this.#handlers.has(protocol)) return
-    const handler = (stream: Stream, connection: Connection): void => this.#accept(stream, connection)
-    // libp2p refuses a second handler, so two services of one fleet on the same node fail here.
-    const registered = this.#node.registrar.handle(protocol, handler, STREAM_LIMITS)
-    this.#handlers.set(protocol, undefined)
-    await registered
-  }
-
-  #accept(stream: Stream, connection: Connection): void {
+  #accept(stream: Stream, connection: Connection, accept: (wire: Wire) => void): void {
     if (!this.#mayUse(connection)) return stream.abort(new Error('this peer serves only its own host'))
-    if (this.#events === undefined) return void this.#early.set(stream, connection)
-    if (stream.status !== 'open') return
+    if (this.#events === undefined) return stream.abort(new Error('this peer takes no part in its fleet'))
     if (this.#overlay.includes(stream.protocol)) this.#follow(stream, connection.remotePeer.toString())
-    this.#handlers.get(stream.protocol)?.(toWire(stream, connection))
+    accept(toWire(stream, connection))
   }
 
   /** Ends the session together with the overlay stream of its peer. The other end may keep the connection for other protocols. */

@@ -104,8 +104,8 @@ export class NodeContacts {
       this.#dials += 1
       setAsNewest(this.#candidates, peer, { ...candidate, isTried: true }, MAX_CANDIDATES)
       const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ROUND_MS)])
-      this.#node.connectionManager
-        .openConnection(candidate.id, { signal })
+      this.#transport
+        .openConnection(candidate.id, signal)
         .catch((error: unknown) => this.#log(`the discovered node ${peer} cannot be reached`, error))
     }
   }
