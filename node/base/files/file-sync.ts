@@ -34,10 +34,17 @@ export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void>
     if (place !== undefined && (await withPlace(place, syncFileSystemOf))) continue
     const present = named.filter(isThere)
     if (present.length <= FEW) for (const path of present) withPlace(path, syncNow)
-    else
-      for (let at = 0; at < present.length; at += SYNC_WIDTH)
-        await Promise.all(present.slice(at, at + SYNC_WIDTH).map((path) => withPlace(path, syncOne)))
+    else await syncEach(present, (path) => withPlace(path, syncOne))
   }
+}
+
+/** Syncs paths in parallel. Unlike `syncAll`, it never blocks, and does not wait for the writes of other programs. */
+export async function syncEach(
+  paths: readonly string[],
+  sync: (path: string) => Promise<void> = syncOne
+): Promise<void> {
+  for (let at = 0; at < paths.length; at += SYNC_WIDTH)
+    await Promise.all(paths.slice(at, at + SYNC_WIDTH).map((path) => sync(path)))
 }
 
 const isThere = (path: string): boolean =>

@@ -6,16 +6,17 @@
 
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { createReadStream } from 'node:fs'
+import { closeSync, createReadStream, mkdirSync, openSync, writeFileSync } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { pipe } from 'it-pipe'
 import { isSystemError, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import type { BundleTable } from '../../../src/upgrade/manifest.ts'
 import { moveDurably } from '../../base/files/directories.ts'
-import { syncOne } from '../../base/files/file-sync.ts'
+import { syncEach } from '../../base/files/file-sync.ts'
 import { removeTree } from '../../base/files/removed-trees.ts'
 import { PARTIAL } from '../../base/files/whole-file.ts'
 import { type ArchiveEntry, type Chunks, toEntries } from './archive-stages.ts'
@@ -137,18 +138,26 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
-/** Writes and syncs a file, and returns the SHA-256 of its contents. */
+/**
+ * Writes a file without syncing it, and returns its SHA-256. Blocking calls are faster than the thread pool. The event loop runs
+ * between them, so that the thread can serve pieces meanwhile.
+ */
 async function writeEntry(entry: AsyncIterable<Uint8Array>, path: string): Promise<string> {
-  await mkdir(dirname(path), { recursive: true })
+  await setImmediate()
+  mkdirSync(dirname(path), { recursive: true })
   const digest = createHash('sha256')
-  await using handle = await open(path, 'wx', 0o644)
-  for await (const chunk of entry) {
-    // Another thread writes the chunk while this one hashes it.
-    const writing = handle.writeFile(chunk)
-    digest.update(chunk)
-    await writing
+  const descriptor = openSync(path, 'wx', 0o644)
+  try {
+    for await (const chunk of entry)
+      for (let at = 0; at < chunk.length; at += CHUNK_BYTES) {
+        const part = chunk.subarray(at, at + CHUNK_BYTES)
+        writeFileSync(descriptor, part)
+        digest.update(part)
+        await setImmediate()
+      }
+  } finally {
+    closeSync(descriptor)
   }
-  await handle.sync()
   return digest.digest('hex')
 }
 
@@ -256,7 +265,8 @@ export async function unpackBundle(
   let written: Written
   try {
     written = await extractInto(bytes, partial, table)
-    for (const one of written.directories) await syncOne(one)
+    // Files that are synced together share the commits of the file system's journal.
+    await syncEach([...written.files.keys()].map((name) => join(partial, name)).concat([...written.directories]))
   } catch (error) {
     await removeTree(partial)
     throw error

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { createHook } from 'node:async_hooks'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,6 +8,7 @@ import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import { pipe } from 'it-pipe'
 import { type Header, pack as tarPack } from 'tar-stream'
+import { PARTIAL } from '../../../../node/base/files/whole-file.ts'
 import { createArchive, MAX_FILES, unpackBundle } from '../../../../node/peer/bundles/archive.ts'
 import { findText, toEntries } from '../../../../node/peer/bundles/archive-stages.ts'
 import { pieceTable } from '../../../../src/upgrade/piece-table.ts'
@@ -36,6 +38,37 @@ describe('bundle archives', () => {
     await assert.rejects(unpackBundle(archive, target, pieceTable(archive)), { name })
     assert.deepEqual(readdirSync(directory), [], 'nothing is left behind')
   }
+
+  it('unpacking uses the thread pool only once for each file', async () => {
+    const archive = await createArchive(new Map(Array.from({ length: 100 }, (_, n) => [`f${n}`, bytesOf('text')])))
+    const types: string[] = []
+    const hook = createHook({
+      init: (_, type) => void types.push(type)
+    }).enable()
+    await unpackBundle(archive, target, pieceTable(archive)).finally(() => hook.disable())
+    const requests = types.filter((type) => /^(FSREQ|FILEHANDLECLOSE)/.test(type)).length
+    assert.ok(requests < 150, `${requests} requests`)
+  })
+
+  it('the event loop runs between two files, and within a large file', async () => {
+    const files = new Map(['a', 'b', 'c', 'd'].map((name) => [name, new Uint8Array(name === 'd' ? 3 * 2 ** 20 : 0)]))
+    const archive = await createArchive(files)
+    let isDone = false
+    const unpacking = unpackBundle(archive, target, pieceTable(archive)).finally(() => {
+      isDone = true
+    })
+    const partial = target + PARTIAL
+    const seen = new Set<string>()
+    for (; !isDone; await setImmediate())
+      if (existsSync(partial))
+        seen.add(
+          readdirSync(partial)
+            .map((name) => statSync(join(partial, name)).size / 2 ** 20)
+            .join()
+        )
+    await unpacking
+    for (const sizes of ['0', '0,0', '0,0,0,1', '0,0,0,2']) assert.ok(seen.has(sizes), `files of ${sizes} MiB`)
+  })
 
   it('U2: files survive a round trip, and their order does not affect the archive', async () => {
     const segment = fc.stringMatching(/^[a-z0-9_@+-]{1,8}$/)

@@ -15,8 +15,7 @@ describe('the system calls of the bundle store', () => {
   })
   afterEach(() => rmSync(place, { recursive: true }))
 
-  it("D31: the parent of a bundle's directory is synced before a piece is acknowledged, even if the directory existed", async function () {
-    if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
+  async function traceStorer() {
     const [directory, trace, said] = ['bundles', 'trace', 'said'].map((name) => join(place, name)) as [
       string,
       string,
@@ -31,9 +30,23 @@ describe('the system calls of the bundle store', () => {
     const { status } = spawnSync(command!, [...options, ...program], { stdio: ['ignore', output, 'inherit'] })
     closeSync(output)
     assert.equal(status, 0)
-    const steps = stepsIn(readFileSync(trace, 'latin1'), directory, said)
+    return { directory, steps: stepsIn(readFileSync(trace, 'latin1'), directory, said) }
+  }
+
+  it("D31: the parent of a bundle's directory is synced before a piece is acknowledged, even if the directory existed", async function () {
+    if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
+    const { directory, steps } = await traceStorer()
     const first = steps.findIndex(({ what }) => what === 'acknowledge')
     assert.ok(first > 0)
     assert.ok(steps.slice(0, first).some((step) => step.what === 'sync' && step.path === directory))
+  })
+
+  it('D9: every file and directory of a bundle is synced under its temporary name', async function () {
+    if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
+    const { directory, steps } = await traceStorer()
+    const { table, files } = await sample()
+    const synced = steps.flatMap((step) => (step.what === 'sync' ? [step.path] : []))
+    for (const name of [...files.keys(), 'lib/deep', 'lib', ''])
+      assert.ok(synced.includes(join(directory, `${table.sha256}.draft.partial`, name)), name)
   })
 })
