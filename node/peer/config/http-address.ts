@@ -21,8 +21,10 @@ export function placeOf(text: string): Place | null | undefined {
   return bracketed !== undefined && isIP(bracketed) !== 6 ? undefined : { host, port: Number(port) }
 }
 
-/** Returns an error message if the string ends in a `unix:PATH` that is too long for a socket, and otherwise undefined. */
-export function socketProblem(text: string): string | undefined {
+/** Returns an error message if the string ends in a port or a `unix:PATH` that is beyond its limit, and otherwise undefined. */
+export function limitProblem(text: string): string | undefined {
+  if (Number(/:(\d+)$/.exec(text)?.[1]) > 65_535 && !text.includes('unix:'))
+    return 'the port must be a number from 0 to 65535'
   const length = Buffer.byteLength(/(?:^|=)unix:(.*)$/.exec(text)?.[1] ?? '')
   if (length <= MAX_SOCKET_PATH) return undefined
   return `the path of this socket is ${length} bytes long, and the limit is ${MAX_SOCKET_PATH}; choose a shorter path`

@@ -1,7 +1,7 @@
 /** Parses the value of `--notify`, which is a URL or the path of a file that contains the URL (SPEC C81). */
 import { Refusal } from '../../../src/errors.ts'
 
-const MAX_URL_LENGTH = 2048
+export const MAX_URL_LENGTH = 2048
 
 export const NOTIFY_FORMATS = ['auto', 'json', 'slack', 'mattermost', 'discord', 'google-chat', 'teams'] as const
 export type NotifyFormat = (typeof NOTIFY_FORMATS)[number]

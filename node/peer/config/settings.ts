@@ -14,9 +14,9 @@ import { listWritable } from '../../../src/upgrade/application/volumes.ts'
 import { MAX_CLASSES } from '../../../src/upgrade/manifest.ts'
 import { filePathSchema, NETWORK, OUTSIDE_NETWORK, volumeDirectorySchema } from '../../../src/upgrade/permissions.ts'
 import { DEFAULT_KEPT_RELEASES, MAX_KEPT_RELEASES } from '../../../src/upgrade/standing/kept-releases.ts'
-import { LISTENER_FORM, pinnedOf, placeOf, socketProblem } from './http-address.ts'
+import { LISTENER_FORM, limitProblem, pinnedOf, placeOf } from './http-address.ts'
 import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
-import { isNotifyTarget, NOTIFY_FORMATS } from './notify-target.ts'
+import { isNotifyTarget, MAX_URL_LENGTH, NOTIFY_FORMATS } from './notify-target.ts'
 
 const HOURS_FORM = '22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
 
@@ -47,22 +47,23 @@ export interface FieldHelp {
 export const fieldHelp = z.registry<FieldHelp>()
 
 /** This checks only the syntax. The network layer rejects addresses that it cannot use. */
-const address = z
-  .string()
-  .max(200)
-  .refine((text) => text.startsWith('/'), {
-    error: ({ input }) => {
-      const [, host, port] = /^([\w.-]+):(\d{1,5})$/.exec(String(input)) ?? []
-      if (host === undefined) return 'the address must be a multiaddr, such as /ip4/127.0.0.1/tcp/4001'
-      return `the address must be a multiaddr; write /${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/tcp/${port}`
-    }
-  })
-  .refine((text) => Number(/\/tcp\/(\d+)/.exec(text)?.[1] ?? 0) < 65_536, 'the port must be a number from 0 to 65535')
+const addressOf = (longest: number) =>
+  z
+    .string()
+    .max(longest, `the address must have at most ${longest} characters`)
+    .refine((text) => text.startsWith('/'), {
+      error: ({ input }) => {
+        const [, host, port] = /^([\w.-]+):(\d{1,5})$/.exec(String(input)) ?? []
+        if (host === undefined) return 'the address must be a multiaddr, such as /ip4/127.0.0.1/tcp/4001'
+        return `the address must be a multiaddr; write /${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/tcp/${port}`
+      }
+    })
+    .refine((text) => Number(/\/tcp\/(\d+)/.exec(text)?.[1] ?? 0) < 65_536, 'the port must be a number from 0 to 65535')
+const address = addressOf(200)
 
 /** An address in a peer's record is limited to 200 characters, including the peer ID that is appended to it. */
 const MAX_ANNOUNCED = 140
-const announced = address
-  .max(MAX_ANNOUNCED, `the address must have at most ${MAX_ANNOUNCED} characters`)
+const announced = addressOf(MAX_ANNOUNCED)
   .regex(/^\/(ip[46]|dns[46]?)\/[^/]+\/tcp\/[1-9]\d*(\/p2p\/\w+)?$/, 'write /ip4/HOST/tcp/PORT or /dns4/NAME/tcp/PORT')
   .refine((text) => {
     const [, kind = '', host = ''] = text.split('/')
@@ -71,27 +72,32 @@ const announced = address
 
 const MAX_KIB = 2 ** 30
 
-/** A schema for a client listener address. A socket path that is too long gets a specific error message. */
+const wholeNumber = (least: number, most: number, unit: string) =>
+  z.int(`must be a whole number of ${unit} from ${least} to ${most}`).min(least).max(most)
+
+const listOf = <Item extends z.ZodType>(item: Item, most: number) =>
+  z.array(item).max(most, `at most ${most} values are allowed`)
+
+/** A schema for a client listener address. A port or a socket path beyond its limit gets a specific error message. */
 const connectable = (isWellFormed: (text: string) => boolean, form: string) =>
-  z.string().refine(isWellFormed, { error: ({ input }) => socketProblem(String(input)) ?? `write ${form}` })
+  z.string().refine(isWellFormed, { error: ({ input }) => limitProblem(String(input)) ?? `write ${form}` })
 
 /** Creates a new schema for each field, because help texts are registered per schema instance. */
 const pinned = () =>
-  z
-    .array(connectable((text) => pinnedOf(text) !== undefined, LISTENER_FORM))
-    .max(32)
-    .default([])
+  listOf(
+    connectable((text) => pinnedOf(text) !== undefined, LISTENER_FORM),
+    32
+  ).default([])
 
 const hostNames = () =>
-  z
-    .array(
-      z
-        .string()
-        .regex(/^[\w.-]+$/, 'must be a host name without a port')
-        .toLowerCase()
-    )
-    .max(64)
-    .default([])
+  listOf(
+    z
+      .string()
+      .max(253, 'a host name must have at most 253 characters')
+      .regex(/^[\w.-]+$/, 'must be a host name without a port')
+      .toLowerCase(),
+    64
+  ).default([])
 
 /** Parses a duration with a unit, such as 5m. A number without a unit is in milliseconds. */
 const readDuration = (given: unknown): unknown =>
@@ -112,6 +118,7 @@ const path = (message: string) =>
   z
     .string(message)
     .min(1, message)
+    .max(4095, 'a path must have at most 4095 characters')
     .refine((text) => !/^~(\/|$)/.test(text), {
       error: ({ input }) => `"~" is expanded only by a shell; write ${homedir()}${String(input).slice(1)}`
     })
@@ -119,7 +126,7 @@ const path = (message: string) =>
 /** A label value must be a string. The error suggests quotes, because YAML would read 7 as a number, and 1.10 as 1.1. */
 const labelValue = z
   .string({ error: ({ input }) => `a label must be a string, not a ${typeof input}; write it in quotes: "${input}"` })
-  .max(64)
+  .max(64, 'the value of a label must have at most 64 characters')
 
 function isAllowable(what: string): boolean {
   if (what === NETWORK || what === OUTSIDE_NETWORK) return true
@@ -140,21 +147,19 @@ export const configurationSchema = z.strictObject({
     shared: 'UPSTART_ROOT'
   }),
   /** If this is null, `Listening` chooses the addresses. */
-  listen: z.array(address).max(8).nullable().default(null).register(fieldHelp, {
+  listen: listOf(address, 8).nullable().default(null).register(fieldHelp, {
     value: 'ADDR',
     about: 'multiaddr of this host to listen on',
     otherwise:
       '/ip4/127.0.0.1/tcp/0; in a private fleet with a --bootstrap on another host, the local address that routes to that host'
   }),
-  announce: z.array(announced).max(8).default([]).register(fieldHelp, {
+  announce: listOf(announced, 8).default([]).register(fieldHelp, {
     value: 'ADDR',
     about:
       'multiaddr at which other peers reach this peer, if it is not a local address, such as a forwarded port, a load balancer or a DNS name',
     otherwise: 'the addresses it listens on'
   }),
-  bootstrap: z
-    .array(address.regex(/\/p2p\/[A-Za-z0-9]+$/, 'the address must end in /p2p/PEER'))
-    .max(64)
+  bootstrap: listOf(address.regex(/\/p2p\/[A-Za-z0-9]+$/, 'the address must end in /p2p/PEER'), 64)
     .default([])
     .register(fieldHelp, { value: 'ADDR', about: 'multiaddr of a peer of the fleet, ending in /p2p/PEER' }),
   joinTimeoutMs: duration(1_000, 7 * 24 * 3_600_000)
@@ -179,18 +184,20 @@ export const configurationSchema = z.strictObject({
     about: 'group that this peer belongs to, usually a set of replicas'
   }),
   labels: z
-    .record(z.string().min(1).max(64), labelValue)
+    .record(z.string().min(1).max(64), labelValue, {
+      error: ({ code }) => (code === 'invalid_key' ? 'the name of a label must have 1 to 64 characters' : undefined)
+    })
     .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels are allowed`)
     .default({})
     .register(fieldHelp, { flag: 'label', value: 'K=V', about: 'label that schedules use to select peers' }),
-  classes: z.array(nameSchema).max(MAX_CLASSES).nullable().default(null).register(fieldHelp, {
+  classes: listOf(nameSchema, MAX_CLASSES).nullable().default(null).register(fieldHelp, {
     flag: 'service',
     formerFlag: 'class',
     value: 'NAME',
     about: 'host only this service',
     otherwise: 'every service of the fleet'
   }),
-  adopt: z.array(nameSchema).max(MAX_CLASSES).default([]).register(fieldHelp, {
+  adopt: listOf(nameSchema, MAX_CLASSES).default([]).register(fieldHelp, {
     value: 'NAME',
     about:
       'start this service with the data that it already has on this host; the peer waits until "upstart adopt" has copied the data',
@@ -206,16 +213,15 @@ export const configurationSchema = z.strictObject({
     value: 'auto|bwrap|none',
     about: 'how hosted processes are confined; auto uses bwrap if the host supports it'
   }),
-  allow: z
-    .array(
-      z
-        .string()
-        .refine(
-          isAllowable,
-          'must be network, outside-network, PATH or write:PATH, with an absolute path that has no ".", ".." or trailing slash'
-        )
-    )
-    .max(64)
+  allow: listOf(
+    z
+      .string()
+      .refine(
+        isAllowable,
+        'must be network, outside-network, PATH or write:PATH, with an absolute path of at most 200 characters that has no ".", ".." or trailing slash'
+      ),
+    64
+  )
     .default([])
     .register(fieldHelp, {
       value: 'network|outside-network|PATH|write:PATH',
@@ -223,9 +229,15 @@ export const configurationSchema = z.strictObject({
         "what sandboxed code may use if its upgrade declares it: the network including this host's loopback, the network without loopback (needs slirp4netns), read access to this absolute path, or this directory as a volume",
       otherwise: 'nothing'
     }),
-  ignoreOpenBy: z
-    .array(z.string().regex(/^[^/\0]{1,64}$/, 'write the name of a program without its directory, or "all"'))
-    .max(64)
+  ignoreOpenBy: listOf(
+    z
+      .string()
+      .regex(
+        /^[^/\0]{1,64}$/,
+        'write the name of a program without its directory and with at most 64 characters, or "all"'
+      ),
+    64
+  )
     .default([])
     .register(fieldHelp, {
       value: 'PROGRAM|all',
@@ -233,19 +245,13 @@ export const configurationSchema = z.strictObject({
         'program, as ps names it, for which a release does not wait although it has a SQLite database of the application open; the program is left with the old file, so its later writes are lost, and it is a problem until it closes that file',
       otherwise: 'a release waits for every process'
     }),
-  memoryLimitMib: z
-    .int('must be a whole number of MiB, at least 32')
-    .min(32)
-    .max(1024 * 1024)
+  memoryLimitMib: wholeNumber(32, 1024 * 1024, 'MiB')
     .default(1024)
     .register(fieldHelp, {
       value: 'MIB',
       about: 'resident memory above which a hosted process is killed; this limit does not apply to servers'
     }),
-  serverMemoryLimitMib: z
-    .int('must be a whole number of MiB, at least 32')
-    .min(32)
-    .max(64 * 1024 * 1024)
+  serverMemoryLimitMib: wholeNumber(32, 64 * 1024 * 1024, 'MiB')
     .nullable()
     .default(null)
     .register(fieldHelp, {
@@ -253,16 +259,15 @@ export const configurationSchema = z.strictObject({
       about: 'resident memory above which a server or its migration is killed',
       otherwise: 'no limit'
     }),
-  portsAddresses: z
-    .array(
-      z
-        .string()
-        .refine(
-          (text) => isIP(text) !== 0,
-          "use one of this host's IP addresses, 0.0.0.0 for all IPv4 addresses, or :: for all addresses"
-        )
-    )
-    .max(8)
+  portsAddresses: listOf(
+    z
+      .string()
+      .refine(
+        (text) => isIP(text) !== 0,
+        "use one of this host's IP addresses, 0.0.0.0 for all IPv4 addresses, or :: for all addresses"
+      ),
+    8
+  )
     .default([])
     .register(fieldHelp, {
       flag: 'ports-address',
@@ -274,7 +279,7 @@ export const configurationSchema = z.strictObject({
   cpuLimit: z
     .number('must be a number of CPUs, such as 0.5')
     .min(0.1, 'must be at least 0.1 CPUs')
-    .max(1024)
+    .max(1024, 'must be at most 1024 CPUs')
     .nullable()
     .default(null)
     .refine((limit) => limit === null || process.platform === 'linux', 'this setting is supported on Linux only')
@@ -296,27 +301,16 @@ export const configurationSchema = z.strictObject({
       about: 'how long the peer keeps a bundle that no peer needs any more, such as 1h',
       otherwise: '10m'
     }),
-  keepReleases: z
-    .int(`must be a whole number from 0 to ${MAX_KEPT_RELEASES}`)
-    .min(0)
-    .max(MAX_KEPT_RELEASES)
-    .default(DEFAULT_KEPT_RELEASES)
-    .register(fieldHelp, {
-      value: 'N',
-      about:
-        'number of good releases of each application whose code is kept for "upstart undo --to", while the disk has room'
-    }),
-  uploadLimitKib: z
-    .int('must be a whole number of KiB per second, at least 1')
-    .min(1)
-    .max(MAX_KIB)
-    .nullable()
-    .default(null)
-    .register(fieldHelp, {
-      value: 'KIB',
-      about: 'maximum rate at which bundles are sent to other peers, in KiB per second',
-      otherwise: 'no limit'
-    }),
+  keepReleases: wholeNumber(0, MAX_KEPT_RELEASES, 'releases').default(DEFAULT_KEPT_RELEASES).register(fieldHelp, {
+    value: 'N',
+    about:
+      'number of good releases of each application whose code is kept for "upstart undo --to", while the disk has room'
+  }),
+  uploadLimitKib: wholeNumber(1, MAX_KIB, 'KiB per second').nullable().default(null).register(fieldHelp, {
+    value: 'KIB',
+    about: 'maximum rate at which bundles are sent to other peers, in KiB per second',
+    otherwise: 'no limit'
+  }),
   uploadHours: z
     .string()
     .refine((text) => uploadHoursOf(text) !== undefined, `write ${HOURS_FORM}`)
@@ -334,24 +328,14 @@ export const configurationSchema = z.strictObject({
       "relay between members that cannot reach each other directly; if enabled in an open fleet, the peer relays for any peer that knows the fleet's hash",
     otherwise: "on in a private fleet; in an open fleet, only within this peer's group"
   }),
-  relayLimitKib: z
-    .int('must be a whole number of KiB per second, at least 1')
-    .min(1)
-    .max(MAX_KIB)
-    .default(8192)
-    .register(fieldHelp, {
-      value: 'KIB',
-      about: 'limit on the total traffic that this peer relays, in KiB per second'
-    }),
-  bundleQuotaMib: z
-    .int('must be a whole number of MiB, at least 1')
-    .min(1)
-    .max(MAX_KIB)
-    .default(16_384)
-    .register(fieldHelp, {
-      value: 'MIB',
-      about: 'disk space for bundles; bundles that only other peers need are removed first'
-    }),
+  relayLimitKib: wholeNumber(1, MAX_KIB, 'KiB per second').default(8192).register(fieldHelp, {
+    value: 'KIB',
+    about: 'limit on the total traffic that this peer relays, in KiB per second'
+  }),
+  bundleQuotaMib: wholeNumber(1, MAX_KIB, 'MiB').default(16_384).register(fieldHelp, {
+    value: 'MIB',
+    about: 'disk space for bundles; bundles that only other peers need are removed first'
+  }),
   http: connectable((text) => placeOf(text) !== undefined, 'HOST:PORT, unix:PATH or off')
     .default('127.0.0.1:0')
     .register(fieldHelp, {
@@ -361,7 +345,10 @@ export const configurationSchema = z.strictObject({
     }),
   notify: z
     .string()
-    .refine(isNotifyTarget, 'write an http or https URL, or the absolute path of a file that contains the URL')
+    .refine(
+      isNotifyTarget,
+      `write an http or https URL of at most ${MAX_URL_LENGTH} characters, or the absolute path of a file that contains the URL`
+    )
     .nullable()
     .default(null)
     .register(fieldHelp, {
@@ -413,14 +400,13 @@ export const configurationSchema = z.strictObject({
     value: 'NAME',
     about: 'earlier name of --allowed-host'
   }),
-  overwriteForwardedFor: z
-    .array(
-      connectable(
-        (text) => nameSchema.safeParse(text).success || placeOf(text) != null,
-        'the service or the address of a --proxy'
-      )
-    )
-    .max(32)
+  overwriteForwardedFor: listOf(
+    connectable(
+      (text) => nameSchema.safeParse(text).success || placeOf(text) != null,
+      'the service or the address of a --proxy'
+    ),
+    32
+  )
     .default([])
     .register(fieldHelp, {
       value: 'SERVICE|WHERE',

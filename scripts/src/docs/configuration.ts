@@ -1,7 +1,9 @@
 /** Generates docs/reference/configuration.md from the table of settings that `upstart-peer` itself uses. */
+
 import { z } from 'zod'
 import { defaultOf, fieldNamed, OTHER_OPTIONS } from '../../../node/peer/config/configuration-loader.ts'
 import { configurationSchema, type Field, TASKS } from '../../../node/peer/config/settings.ts'
+import { MAX_LABELS } from '../../../src/names.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { code, table } from './markdown.ts'
 
@@ -28,6 +30,7 @@ If none of these sources sets the data directory or the root, the peer reads \`U
 - Write a duration with one of the units \`ms\`, \`s\`, \`m\`, \`h\`, \`d\` and \`w\`. A number without a unit means milliseconds.
 - Paths are relative to the working directory. The peer does not expand \`~\`.
 - A string may look like a number. For example, \`name: 0123\` keeps its leading zero.
+- A name, a group, a program, and the name and the value of a label can each have 64 characters. A path in \`allow\` can have 200 characters, a URL 2,048 characters, and the path of a socket 103 bytes. The files that settings name have [limits too](concepts.md#file-sizes).
 - The file must keep to the [limits for YAML files](concepts.md#yaml-files).
 - \`upstart-peer --config FILE --print-config\` prints the effective settings, with the source of each value.
 - \`--write-config FILE\` writes only the settings that you have given. It leaves out the defaults, because another release may have different defaults, or may reject a setting that it does not know.
@@ -68,6 +71,8 @@ interface JsonSchema {
   minimum?: number
   maximum?: number
   maxItems?: number
+  maxLength?: number
+  items?: JsonSchema
 }
 
 const SCHEMAS = z.toJSONSchema(configurationSchema, { io: 'output', unrepresentable: 'any' }).properties as Record<
@@ -77,15 +82,17 @@ const SCHEMAS = z.toJSONSchema(configurationSchema, { io: 'output', unrepresenta
 
 function typeOf({ name, kind }: Field): string {
   const all = SCHEMAS[name]!
-  const { minimum, maximum, maxItems } = all.anyOf?.[0] ?? all
+  const { minimum, maximum, maxItems, maxLength, items } = all.anyOf?.[0] ?? all
+  const longest = maxLength ?? items?.maxLength
+  const length = longest === undefined ? '' : ` of at most ${longest} characters`
   if (kind === 'switch') return 'switch'
-  if (kind === 'pairs') return 'labels'
-  if (kind === 'list') return `list of up to ${maxItems}`
+  if (kind === 'pairs') return `up to ${MAX_LABELS} labels`
+  if (kind === 'list') return `list of up to ${maxItems}${length && ` values${length}`}`
   if (name.endsWith('Ms'))
     return `duration${minimum === 0 ? '' : ` from ${formatDuration(minimum!)}`} up to ${formatDuration(maximum!)}`
-  if (kind !== 'number') return 'string'
+  if (kind !== 'number') return `string${length}`
   const unit = /([MK])ib$/.exec(name)
-  return `number${unit === null ? '' : ` of ${unit[1]}iB`}, ${minimum} or more`
+  return `number${unit === null ? '' : ` of ${unit[1]}iB`}, from ${minimum} to ${maximum}`
 }
 
 function standardOf(field: Field): string {
