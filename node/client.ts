@@ -5,18 +5,18 @@
  */
 
 import { createHash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { z } from 'zod'
 import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
 import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
-import { openTrust, type Trust } from '../src/trust/trust.ts'
+import { MAX_TICKET_BYTES } from '../src/trust/ticket.ts'
+import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
 import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
-import { unreadable } from './base/os/system-errors.ts'
+import { readBounded } from './base/files/bounded-file.ts'
 import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
 import { type Calls, createCalls } from './peer/calls/connections.ts'
 import { absence, type CallCount, type Candidate, Router } from './peer/calls/router.ts'
@@ -157,7 +157,7 @@ const historySchema = z.looseObject({ peer: peerIdSchema, items: z.array(z.loose
 
 /** Creates a client, which connects on first use. @throws Refusal `Usage` if an address is invalid */
 export async function createClient(init: ClientInit): Promise<Client> {
-  const root = typeof init.root === 'string' ? await readFile(init.root) : init.root
+  const root = typeof init.root === 'string' ? await readBounded(init.root, MAX_ROOTS_BYTES, PASS_ROOT) : init.root
   const trust = openTrust(root)
   const seeds = Map.groupBy(init.peers, (address) => peerOfAddress(address))
   if (seeds.size === 0)
@@ -177,6 +177,7 @@ export async function openWires(
   return { wires: wiresOf(fleet, transport), close, [Symbol.asyncDispose]: close }
 }
 
+const PASS_ROOT = 'pass the root.json of the fleet'
 const PASS_TICKET = [
   option('repair', null, step("pass the file that contains an operator's ticket")),
   option('repair', 'if you have no ticket', step('create one', upstart`admit KEYFILE.pub --operator`))
@@ -189,7 +190,7 @@ async function readCredentials(
   const { ticket } = credentials
   if (ticket instanceof Uint8Array && ticket.length === 0)
     return { ticket: '', seed: localSeed((await readPeerKey(credentials.key)).seed) }
-  const bytes = typeof ticket === 'string' ? await readFile(ticket).catch(unreadable(ticket, PASS_TICKET)) : ticket
+  const bytes = typeof ticket === 'string' ? await readBounded(ticket, MAX_TICKET_BYTES, PASS_TICKET) : ticket
   return { ticket: new TextDecoder().decode(bytes), seed: await readSeed(credentials.key) }
 }
 

@@ -1,7 +1,7 @@
 /** Options that several commands share, and helpers for reading the files, keys and times that those options specify. */
 
 import { spawnSync } from 'node:child_process'
-import { open, readFile } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -10,6 +10,7 @@ import { MAX_DELAY_MS } from '../../src/schedule/schedule.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from '../../src/trust/keys.ts'
 import type { RootInit } from '../../src/trust/root.ts'
 import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../../src/trust/trust.ts'
+import { readBounded } from '../base/files/bounded-file.ts'
 import { ofFile, unreadable } from '../base/os/system-errors.ts'
 import { readPublicKey, readSigner } from '../peer/keys/operator-keys.ts'
 
@@ -137,14 +138,6 @@ function parseSignature(output: Buffer): Uint8Array | undefined {
       ? Buffer.from(text, 'base64')
       : undefined
   return bytes?.length === SIGNATURE_BYTES ? new Uint8Array(bytes) : undefined
-}
-
-/** Reads a file, but refuses without reading it if it is larger than `limit` bytes. */
-export async function readBounded(path: string, limit: number, fix: string): Promise<Uint8Array> {
-  await using handle = await open(path, 'r').catch(unreadable(path, fix))
-  const { size } = await handle.stat()
-  if (size > limit) throw new Refusal('Oversize', `${path}: ${size} bytes, the limit is ${limit}`, { fix })
-  return new Uint8Array(await readFile(handle).catch(unreadable(path, fix)))
 }
 
 /**

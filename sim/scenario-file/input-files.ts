@@ -1,6 +1,7 @@
 /** Reads the files that a user passes to the simulator. A missing or invalid file results in a `Refusal` that names the file. */
 import { hash } from 'node:crypto'
-import { open, readFile } from 'node:fs/promises'
+import { createReadStream } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { errorCode, errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 
@@ -32,9 +33,15 @@ const unreadable = (path: string, fix: string) => (error: unknown) => {
   throw new Refusal('Usage', `${path}: ${describeFileError(error)}`, { fix })
 }
 
-/** @throws Refusal Usage */
-export const readText = (path: string, fix: string): Promise<string> =>
-  readFile(path, 'utf8').catch(unreadable(path, fix))
+const MAX_TEXT_MIB = 256
+
+/** Reads a file or a pipe. @throws Refusal Usage, Oversize */
+export async function readText(path: string, fix: string): Promise<string> {
+  const end = MAX_TEXT_MIB * 2 ** 20
+  const bytes = Buffer.concat(await createReadStream(path, { end }).toArray().catch(unreadable(path, fix)))
+  if (bytes.length <= end) return bytes.toString()
+  throw new Refusal('Oversize', `${path}: it is larger than ${MAX_TEXT_MIB} MiB, the limit for this file`, { fix })
+}
 
 /** Reads up to `most` bytes from the start of a file. @throws Refusal Usage */
 export async function readPrefix(path: string, most: number, fix: string): Promise<Buffer> {

@@ -2,15 +2,15 @@
  * Decides which adapters a release ships (SPEC U34). The adapter of a faulty or rolled-back version stays in every peer's chain, so
  * the next release takes over the clients of both APIs. Only its author knows which of the two it has.
  */
+
 import { hash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { ModulePath } from '../../../src/upgrade/define.ts'
 import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { unreadable } from '../../base/os/system-errors.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { withExactValues } from '../pack/modules/derived.ts'
 import { isFile, isInside } from '../pack/programs/file-trees.ts'
 import { AWAY } from '../pack/rollback/derived-rollback.ts'
@@ -44,8 +44,10 @@ export interface AdapterPlan {
   notes: string[]
 }
 
+const MAX_ADAPTER_BYTES = 16 * 2 ** 20
+
 async function readAdapter({ directory }: ServiceFile, flag: string, path: string) {
-  const source = await readFile(path).catch(unreadable(path, `pass the module of the adapter as ${flag}`))
+  const source = await readBounded(path, MAX_ADAPTER_BYTES, `pass the module of the adapter as ${flag}`)
   if (!isInside(directory, resolve(path)))
     throw new Refusal('Usage', `${flag} ${path}: the adapter is outside of the application's directory`, {
       fix: `move it into ${directory}`

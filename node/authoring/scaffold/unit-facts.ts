@@ -9,6 +9,7 @@ import { hostname } from 'node:os'
 import { basename, isAbsolute, resolve } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { MAX_SHORT_FILE_BYTES, readBounded } from '../../base/files/bounded-file.ts'
 import { obstacle } from '../../base/os/system-errors.ts'
 import { commandWords, showUnit } from '../../base/os/systemd-unit.ts'
 import { parseVariables } from '../../library/program/host-variables.ts'
@@ -38,11 +39,8 @@ const STATES = DIRECTORIES.S
 /** Reads the facts of a unit. @param given the name of the unit, or the path of its file */
 export async function factsOfUnit(given: string): Promise<ServiceFacts> {
   if (!given.includes('/') && !existsSync(given)) return await factsInForce(await showUnit(given, PROPERTIES))
-  const text = await readFile(given, 'utf8').catch((cause: Error) => {
-    throw new Refusal('Usage', `--unit ${given}: ${obstacle(cause)}`, {
-      fix: 'pass the name of the unit, or the path to its unit file'
-    })
-  })
+  const fix = 'pass the name of the unit, or the path to its unit file'
+  const text = String(await readBounded(given, MAX_SHORT_FILE_BYTES, fix, `--unit ${given}`))
   const name = basename(given)
   if (name.includes('@.'))
     throw new Refusal('Usage', `--unit ${given} is a template`, {

@@ -1,6 +1,6 @@
 /** Implements `upstart init --code`, which generates a first version that packs and runs an existing service unchanged. */
+
 import { existsSync, statSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
@@ -22,6 +22,7 @@ import {
   withoutNpm
 } from '../../authoring/scaffold/service-facts.ts'
 import { factsOfUnit } from '../../authoring/scaffold/unit-facts.ts'
+import { MAX_SHORT_FILE_BYTES, readBounded } from '../../base/files/bounded-file.ts'
 import type { Terminal } from '../command-output.ts'
 
 export interface ServiceOptions {
@@ -217,7 +218,10 @@ export async function readService(options: ServiceOptions, files: string, termin
 async function readDotenv(directory: string, { include = [] }: ServiceOptions): Promise<Record<string, string>> {
   const file = join(directory, '.env')
   if (include.includes('.env') || !existsSync(file)) return {}
-  return parseEnv(await readFile(file, 'utf8')) as Record<string, string>
+  return parseEnv(String(await readBounded(file, MAX_SHORT_FILE_BYTES, 'correct or remove the file'))) as Record<
+    string,
+    string
+  >
 }
 
 export const isClassName = (name: string): boolean => nameSchema.safeParse(name).success && /^[A-Z]/.test(name)

@@ -7,10 +7,11 @@ import { Refusal } from '../../../src/errors.ts'
 import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { RehearsalInit } from '../../authoring/rehearse/rehearse.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import { defineCommand } from '../command.ts'
 import type { Answer, Terminal } from '../command-output.ts'
-import { collect, readBounded } from '../options.ts'
+import { collect } from '../options.ts'
 
 interface RehearseOptions {
   state?: string
@@ -77,7 +78,7 @@ async function readRequests(path: string, credentials: string | undefined): Prom
   const { decodeText } = await import('../../../src/text-decoding.ts')
   const sent = parseRequests(decodeText(path, complete), path)
   if (credentials === undefined) return { sent, credentials: {} }
-  const bytes = Buffer.from(await readBounded(credentials, MAX_RECORD_BYTES, 'specify a file of NAME=VALUE lines'))
+  const bytes = await readBounded(credentials, MAX_RECORD_BYTES, 'specify a file of NAME=VALUE lines')
   const used = new Set(sent.flatMap(({ headers }) => headers.flatMap(([, value]) => placeholdersIn(value))))
   const { listInvalidVariables } = await import('../../library/program/host-variables.ts')
   const invalid = listInvalidVariables(bytes).find((name) => used.has(name))

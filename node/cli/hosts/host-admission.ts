@@ -5,8 +5,9 @@ import { join } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { TicketBody } from '../../../src/trust/ticket.ts'
+import { MAX_TICKET_BYTES } from '../../../src/trust/ticket.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
-import { unreadable } from '../../base/os/system-errors.ts'
 import { openWires } from '../../client.ts'
 import { readSeed } from '../../peer/keys/operator-keys.ts'
 import { nameOf } from '../../peer/status/report/peer-status.ts'
@@ -79,7 +80,7 @@ export class HostAdmission {
     if (addresses.length === 0) throw new Refusal('Unreachable', 'no peer is known')
     if (ticket === undefined || identity === undefined) throw new Refusal('NotAdmitted', 'you have no operator ticket')
     const trust = await readTrust(root)
-    const credential = await readFile(ticket, 'utf8').catch(unreadable(ticket, "specify an operator's ticket"))
+    const credential = String(await readBounded(ticket, MAX_TICKET_BYTES, "specify an operator's ticket"))
     await using network = await openWires(trust.fleet, await readSeed(identity))
     const survey = new TicketSurvey(network.wires, trust, credential.trim())
     for (const address of addresses) survey.addAddress(address)

@@ -33,6 +33,7 @@ import {
   vouchedIn
 } from '../../../src/trust/rotation.ts'
 import { encodeRoots, MAX_ROOTS_BYTES, openTrust, type Trust } from '../../../src/trust/trust.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { writeWhole } from '../../base/files/whole-file.ts'
 import { ofFile } from '../../base/os/system-errors.ts'
 import { type KeyNames, keyNamesFor } from '../../peer/keys/key-names.ts'
@@ -46,7 +47,6 @@ import {
   expiry,
   outOption,
   peerOption,
-  readBounded,
   readHolders,
   readSigners,
   readTrust,

@@ -15,6 +15,7 @@ import {
 } from '../../../src/trust/signed-metadata.ts'
 import { rolesOf, type Trust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { writeWhole } from '../../base/files/whole-file.ts'
 import { ofFile } from '../../base/os/system-errors.ts'
 import { openUpgradeFile, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
@@ -22,15 +23,7 @@ import { generateKeyFiles } from '../../peer/keys/operator-keys.ts'
 import { readPassphrase } from '../../peer/keys/passphrase.ts'
 import { COMMON, defineCommand } from '../command.ts'
 import { type Answer, printMessage, withNotes } from '../command-output.ts'
-import {
-  isDocument,
-  readBounded,
-  readSigners,
-  readTrust,
-  rootOption,
-  type SigningOptions,
-  withSigning
-} from '../options.ts'
+import { isDocument, readSigners, readTrust, rootOption, type SigningOptions, withSigning } from '../options.ts'
 import { signatureCounts, signaturesText } from './root.ts'
 
 interface Signed {

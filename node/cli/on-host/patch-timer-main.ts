@@ -1,5 +1,4 @@
 /** The program that the timer of `host patch --every` starts, as root. It reaches only its own peer, and needs no operator's key. */
-import { readFileSync } from 'node:fs'
 import { extname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -46,7 +45,7 @@ class LocalTimerHost implements TimerHost {
     const peers = listLocalAddresses(this.#installed, (await readPeerKey(key)).peer)
     if (peers.length === 0) throw new Error(`the timer cannot reach the peer, because ${file} names no fixed port`)
     const credentials = { ticket: new Uint8Array(), key }
-    this.#client = await createClient({ root: readFileSync(root), peers, credentials })
+    this.#client = await createClient({ root, peers, credentials })
     return this.#client
   }
 

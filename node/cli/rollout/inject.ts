@@ -12,6 +12,7 @@ import { COMMAND_PARSERS, documentKind, type Envelope } from '../../../src/trust
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { ofFile } from '../../base/os/system-errors.ts'
 import { openUpgradeFile, type UpgradeFile, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import type { Status } from '../../peer/status/report/status.ts'
@@ -30,7 +31,7 @@ import {
   toUnreachable,
   withConnection
 } from '../connection.ts'
-import { isDocument, outOption, readBounded, readRoot, waitOption, withFleet } from '../options.ts'
+import { isDocument, outOption, readRoot, waitOption, withFleet } from '../options.ts'
 import type { Content } from './command-effect.ts'
 import type { Injection } from './second-copy.ts'
 import { findEntryHash } from './statement.ts'

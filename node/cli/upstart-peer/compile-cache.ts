@@ -6,6 +6,8 @@ import { join } from 'node:path'
 const { readFileSync, statSync } = process.getBuiltinModule('node:fs')
 const { parseArgs } = process.getBuiltinModule('node:util')
 
+const MAX_SEARCHED_BYTES = 2 ** 20
+
 export const compiledIn = (data: string): string => join(data, 'compiled')
 
 /** Guesses the data directory without loading the YAML library. A wrong guess only costs some compile time. */
@@ -16,6 +18,9 @@ function likelyData(args: string[]): string | undefined {
   if (typeof data === 'string') return data
   const shared = process.env['UPSTART_DATA']
   if (typeof config !== 'string') return shared
+  // A pipe can be read only once, and a device may never end. Neither has a size.
+  const { size } = statSync(config)
+  if (size === 0 || size > MAX_SEARCHED_BYTES) return shared
   return /^data: *([^\s#'"]+)/m.exec(readFileSync(config, 'utf8'))?.[1] ?? shared
 }
 

@@ -6,7 +6,7 @@
  * The code for archives is imported lazily, because every command loads this module and few of them open a file.
  */
 
-import { type FileHandle, open, readFile } from 'node:fs/promises'
+import { type FileHandle, open } from 'node:fs/promises'
 import { buffer as readToBuffer } from 'node:stream/consumers'
 import { mistakenFor } from '../../../src/canonical-json.ts'
 import { isSystemError } from '../../../src/error-codes.ts'
@@ -16,6 +16,7 @@ import { type Envelope, parseEntry } from '../../../src/trust/signed-metadata.ts
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import { PieceHasher } from '../../../src/upgrade/piece-table.ts'
+import { readBounded } from '../../base/files/bounded-file.ts'
 import { Draft, PARTIAL } from '../../base/files/whole-file.ts'
 import { ofFile, unreadable, unwritable } from '../../base/os/system-errors.ts'
 
@@ -196,7 +197,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
 /** The signed entry of an upgrade file. Its signatures are not verified. */
 export async function readEntry(path: string): Promise<Envelope<Manifest>> {
   if (!hasBundle(path)) {
-    const bytes = await readFile(path).catch(unreadable(path, 'specify the upgrade file instead'))
+    const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify the upgrade file instead')
     return ofFile(path, () => parseEntry(bytes))
   }
   await using file = await openUpgradeFile(path)

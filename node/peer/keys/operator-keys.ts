@@ -6,7 +6,7 @@
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { open, readFile, stat } from 'node:fs/promises'
+import { open, stat } from 'node:fs/promises'
 import { mistakenFor } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, system } from '../../../src/remedy.ts'
@@ -18,6 +18,7 @@ import {
   type Signer,
   signerOf
 } from '../../../src/trust/keys.ts'
+import { MAX_SHORT_FILE_BYTES, readBounded } from '../../base/files/bounded-file.ts'
 import { unreadable, unwritable } from '../../base/os/system-errors.ts'
 import { isSealed, openKey, sealedPublic, sealKey } from './encrypted-key.ts'
 import { readPassphrase } from './passphrase.ts'
@@ -52,7 +53,7 @@ export async function generateKeyFiles(path: string, passphrase?: string): Promi
 
 const KEY_FIX = 'specify a key file that "upstart keygen" wrote'
 
-const readText = (path: string): Promise<string> => readFile(path, 'utf8').catch(unreadable(path, KEY_FIX))
+const readText = async (path: string): Promise<string> => String(await readBounded(path, MAX_SHORT_FILE_BYTES, KEY_FIX))
 
 function parsed(path: string, text: string, parse: () => KeyObject, what: string): KeyObject {
   try {

@@ -2,11 +2,11 @@
  * Reads the passphrase of an encrypted key from a file, the environment, or the terminal. The passphrase is never
  * accepted on the command line, because every user of the host can read a command line.
  */
-import { readFile } from 'node:fs/promises'
+
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { Refusal } from '../../../src/errors.ts'
-import { unreadable } from '../../base/os/system-errors.ts'
+import { MAX_SHORT_FILE_BYTES, readBounded } from '../../base/files/bounded-file.ts'
 
 const MIN_LENGTH = 8
 const MAX_LENGTH = 1024
@@ -26,7 +26,7 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
   takePassphrase()
   const file = process.env['UPSTART_PASSPHRASE_FILE']
   if (file !== undefined) {
-    const text = await readFile(file, 'utf8').catch(unreadable(file, 'check the path in UPSTART_PASSPHRASE_FILE'))
+    const text = String(await readBounded(file, MAX_SHORT_FILE_BYTES, 'check the path in UPSTART_PASSPHRASE_FILE'))
     return checked(text.replace(/\r?\n$/, ''), isNew, file)
   }
   if (fromEnvironment !== undefined) return checked(fromEnvironment, isNew, 'UPSTART_PASSPHRASE')

@@ -3,9 +3,10 @@
  * neither of them, nor any message from the network layer or the receiver.
  */
 
-import { readFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { errorCode } from '../../../../src/error-codes.ts'
+import type { PlacedRefusal } from '../../../../src/errors.ts'
+import { MAX_SHORT_FILE_BYTES, readBounded } from '../../../base/files/bounded-file.ts'
 import { isNotifyUrl, type NotifyFormat } from '../../config/notify-target.ts'
 import { DISTANT_HOST } from '../../network/address-strings.ts'
 import { formatBody, recogniseFormat } from './chat-formats.ts'
@@ -84,9 +85,10 @@ export async function post(
   let address = target
   try {
     // The file is read for each attempt, so that the URL can be corrected or rotated without a restart.
-    if (!isNotifyUrl(target)) address = (await readFile(target, 'utf8')).trim()
+    if (!isNotifyUrl(target)) address = String(await readBounded(target, MAX_SHORT_FILE_BYTES, '')).trim()
   } catch (error) {
-    return failed(`the file with the URL cannot be read (${errorCode(error)})`)
+    const { cause, detail } = error as PlacedRefusal
+    return failed(`the file with the URL cannot be read (${errorCode(cause) ?? detail})`)
   }
   if (!isNotifyUrl(address)) return failed('the file does not contain an http or https URL')
   const url = new URL(address)

@@ -1,15 +1,15 @@
 /** The ticket that admits this peer to a private fleet: the configured file, or a ticket that was delivered through the fleet. */
 
 import { existsSync } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { attempt, PlacedRefusal, Refusal, toRefusal } from '../../../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../../../src/errors.ts'
 import { option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import { parseTicket } from '../../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, MAX_TICKET_BYTES, type Ticket } from '../../../../src/trust/ticket.ts'
 import type { Trust } from '../../../../src/trust/trust.ts'
+import { readBounded } from '../../../base/files/bounded-file.ts'
 import { repeat } from '../../../base/os/repeating.ts'
-import { ofFile, unreadable } from '../../../base/os/system-errors.ts'
+import { ofFile } from '../../../base/os/system-errors.ts'
 import type { Configuration } from '../../config/settings.ts'
 
 /** The newest ticket that `upstart renew` has delivered through the fleet (SPEC A20). */
@@ -21,15 +21,7 @@ const FIX = 'specify the ticket file that "upstart admit" created'
 
 /** @throws Refusal */
 export async function readTicket(path: string, fix: string | Remedy = FIX): Promise<string> {
-  const { size } = await stat(path).catch(unreadable(`--ticket ${path}`, fix))
-  if (size > MAX_TICKET_BYTES)
-    throw new PlacedRefusal(
-      'Oversize',
-      `--ticket ${path}`,
-      `the file has ${size} bytes, but the limit is ${MAX_TICKET_BYTES}`,
-      { fix }
-    )
-  return (await readFile(path, 'utf8').catch(unreadable(`--ticket ${path}`, fix))).trim()
+  return (await readBounded(path, MAX_TICKET_BYTES, fix, `--ticket ${path}`)).toString().trim()
 }
 
 /** The labels and classes that this peer uses: the configured values, within the limits of its ticket. */
