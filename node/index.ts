@@ -1,11 +1,10 @@
 /** The API for programs that embed a peer, or that call a fleet without being a peer. */
 
-import { readFile } from 'node:fs/promises'
 import { type Logger, pino } from 'pino'
 import { parseOptions } from './peer/config/options.ts'
 import type { Configuration } from './peer/config/settings.ts'
 import type { RunningPeer } from './peer/daemon/daemon.ts'
-import { startPeer } from './platform/daemon.ts'
+import { readRoot, startPeer } from './platform/daemon.ts'
 
 export { CallError, type CallErrorName, Refusal, type RefusalName } from '../src/errors.ts'
 export type { Remedy, RemedyAction, RemedyCommand, RemedyOption, RemedyPlace, RemedyStep } from '../src/remedy.ts'
@@ -55,7 +54,7 @@ export async function createPeer(options: CreatePeerOptions): Promise<RunningPee
   const { log, ...settings } = options
   const { root } = settings
   const configuration = parseOptions('createPeer', settings)
-  const rootBytes = typeof root === 'string' ? await readFile(root) : root
+  const rootBytes = typeof root === 'string' ? await readRoot(root) : root
   const peer = await startPeer({ ...configuration, rootBytes, log: log ?? pino({ level: 'silent' }) })
   if (configuration.joinTimeoutMs === null) return peer
   try {

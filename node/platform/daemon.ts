@@ -1,10 +1,10 @@
 /** Attaches the platform to the daemon. Every peer starts here, so that there is only one kind of peer. */
 
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { option, step, upstart } from '../../src/remedy.ts'
-import { openTrust } from '../../src/trust/trust.ts'
-import { ofFile, unreadable } from '../base/os/system-errors.ts'
+import { MAX_ROOTS_BYTES, openTrust } from '../../src/trust/trust.ts'
+import { readBounded } from '../base/files/bounded-file.ts'
+import { ofFile } from '../base/os/system-errors.ts'
 import type { Configuration } from '../peer/config/settings.ts'
 import { type StartedPeer, startDaemon } from '../peer/daemon/daemon.ts'
 import type { AttachPlatform } from '../peer/daemon/platform.ts'
@@ -27,18 +27,20 @@ export async function startConfigured(
   configuration: Configuration,
   options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks' | 'booting'>
 ): Promise<StartedPeer> {
-  const rootBytes = await readRoot(configuration.root)
+  const rootBytes = await readRoot(configuration.root, `--root ${configuration.root}`)
   return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
 }
 
 /** @throws Refusal if the file cannot be read, or is no valid root */
-export async function readRoot(path: string): Promise<Uint8Array> {
-  const name = `--root ${path}`
-  const rootBytes = await readFile(path).catch(
-    unreadable(name, [
+export async function readRoot(path: string, name = `the option root ${path}`): Promise<Uint8Array> {
+  const rootBytes = await readBounded(
+    path,
+    MAX_ROOTS_BYTES,
+    [
       option('repair', null, step('specify the root.json of the fleet')),
       option('repair', 'for a new fleet', step('create a root file', upstart`root new --root PUBLICKEY --sign KEYFILE`))
-    ])
+    ],
+    name
   )
   ofFile(name, () => openTrust(rootBytes))
   return rootBytes

@@ -60,6 +60,7 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     const root = testFleet(0, FAR, true).rootBytes
     const cases = [
       [{ root: join(fleet.directory, 'missing.json') }, /^the option root .*missing\.json.*upstart root new --root/s],
+      [{ root: '/dev/zero' }, /^the option root \/dev\/zero: it is larger than \d+ MiB/],
       [{ root }, /upstart admit 12D3.*the option ticket/s],
       [{ memoryLimitMib: 1 }, /^upstart: memoryLimitMib: /],
       [{ listen: [] }, /listen is not an option/],
