@@ -5,6 +5,7 @@
 
 import { shortPeer } from '../../../src/format.ts'
 import { formatCommand, type RemedyStep, upstart } from '../../../src/remedy.ts'
+import { hostAndPort } from '../../peer/network/dial-failure.ts'
 import { remedyOf } from '../../peer/status/earlier-releases.ts'
 import { withRemedies } from '../../peer/status/problems/earlier-releases.ts'
 import { signRoster } from '../../peer/status/remedies/peer-remedies.ts'
@@ -44,6 +45,7 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
     ...found.flatMap(reportOwnProblems),
     ...clockFindings(own, neighbours),
     ...(await Promise.all(status.addresses.map(checkPort))),
+    ...describeOmittedAddresses(status),
     ...checkRosters(status),
     checkReleases(status, neighbours, release),
     ...describeValidity(status),
@@ -98,6 +100,14 @@ async function checkPort(address: string): Promise<Finding> {
   if (why === undefined) return good('port', `${host} port ${port} accepts connections`)
   const mend = 'open the port in all firewalls between the hosts, unless this host is blocked on purpose'
   return poor('port', `${host} port ${port} cannot be reached from this host: ${why}`, mend)
+}
+
+/** This is no problem by itself, because the peer announces the addresses that its connections use. */
+function describeOmittedAddresses({ addresses, omittedAddresses = [] }: Status): Finding[] {
+  if (omittedAddresses.length === 0) return []
+  const omitted = omittedAddresses.map(hostAndPort).join(', ')
+  const text = `the peer can announce only ${addresses.length} addresses, and leaves out ${omitted}; if other hosts need one of these, pass it with --announce`
+  return [good('addresses', text)]
 }
 
 /** Reports the members that other peers cannot reach. An unreachable member makes its group wait (SPEC J12). */

@@ -75,6 +75,9 @@ export class LateNetwork implements PeerNetwork {
   addresses(): string[] {
     return this.#network?.addresses() ?? []
   }
+  omittedAddresses(): string[] {
+    return this.#network?.omittedAddresses() ?? []
+  }
   peers(): string[] {
     return this.#network?.peers() ?? []
   }

@@ -142,7 +142,7 @@ export class OperatorEndpoints {
     const separateData = [...core.log.schema.lineages.keys()].filter(
       (object) => !core.removed.has(object) && locality.hasSeparateData(object)
     )
-    return { ...statusOf(init, request), separateData }
+    return { ...statusOf(init, request), separateData, omittedAddresses: network.omittedAddresses() }
   }
 
   readonly #recordIn: NonNullable<StatusInit['recordIn']> = ({ bundle }) =>

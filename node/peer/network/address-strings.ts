@@ -8,6 +8,15 @@ export const hostAddresses = (): string[] =>
     .filter(({ internal, scopeid }) => !internal && (scopeid ?? 0) === 0)
     .map(({ family, address }) => `/${family === 'IPv6' ? 'ip6' : 'ip4'}/${address}`)
 
+/** The names that Docker, Podman, Kubernetes, LXC, Incus and libvirt give to interfaces that lead only to this host's guests. */
+const CONTAINER_INTERFACE = /^(docker|br-[0-9a-f]{12}$|veth|podman|cni|cali|lxcbr|lxdbr|incusbr|virbr)/
+
+/** Returns the IP addresses of this host's container bridges. */
+export const containerHosts = (): string[] =>
+  Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
+    CONTAINER_INTERFACE.test(name) ? addresses.map(({ address }) => address) : []
+  )
+
 /**
  * Socket options for a connection to another host. If a name has several addresses, Node abandons each but the last after at most
  * half a second. That is shorter than the round trip of a satellite link, and than the retransmission of one lost packet.

@@ -6,7 +6,7 @@
 import { BlockList, isIP } from 'node:net'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { Refusal } from '../../../src/errors.ts'
-import { isLoopback } from './address-strings.ts'
+import { containerHosts, hostIn, isLoopback } from './address-strings.ts'
 
 /** The parts of libp2p's components that are used here. */
 export interface AddressComponents {
@@ -24,13 +24,18 @@ export interface AddressComponents {
 /** The maximum number of addresses in a peer's record. */
 export const MAX_ADDRESSES = 8
 
-/** Manages the addresses that this peer listens on and announces. */
+/**
+ * Manages the addresses that this peer listens on and announces. A host may have more addresses than a record can hold, so
+ * they are ranked by how likely other hosts are to reach them (SPEC N33).
+ */
 export class OwnAddresses {
   readonly #peer: string
   readonly #announced: readonly string[]
   readonly #components: AddressComponents
   /** The addresses of the listeners as they were requested, which may have a wildcard or port 0. */
   readonly #requested: Set<string>
+  /** The IP addresses that connections with other hosts have used. They stay in the order of first use, so that the record rarely changes. */
+  #used: string[] = []
 
   /** @param announced Additional addresses to announce. Each must end in the peer's id. */
   constructor(peer: string, announced: readonly string[], components: AddressComponents) {
@@ -40,14 +45,38 @@ export class OwnAddresses {
     this.#requested = new Set(components.addressManager.getListenAddrs().map(String))
   }
 
-  /**
-   * Returns up to 8 addresses, each ending in the peer's id. Announced addresses come first. Loopback addresses are included
-   * only if there are no others.
-   */
+  /** Returns the best 8 addresses, each ending in the peer's id. Loopback addresses are included only if there are no others. */
   all(): string[] {
+    return this.#ranked().slice(0, MAX_ADDRESSES)
+  }
+
+  /** Returns the addresses for which `all` has no room. */
+  omitted(): string[] {
+    return this.#ranked().slice(MAX_ADDRESSES)
+  }
+
+  /**
+   * Records that the peer at `remote` sees this peer at `observed`. A false report can only reorder this peer's own addresses.
+   * @returns Whether the ranking may have changed.
+   */
+  noteConnection(observed: Multiaddr, remote: Multiaddr): boolean {
+    const host = hostIn(String(observed))
+    if (host === undefined || this.#used.includes(host) || isRelayed(remote)) return false
+    const own = this.listened().map(hostIn)
+    // A program on this host can connect to every address, so its connection proves nothing.
+    if (!own.includes(host) || own.includes(hostIn(String(remote)))) return false
+    this.#used = [...this.#used.filter((one) => own.includes(one)), host]
+    return true
+  }
+
+  #ranked(): string[] {
     const listened = this.listened()
-    const outward = [...new Set([...this.#announced, ...listened.filter((address) => !isLoopback(address))])]
-    return (outward.length > 0 ? outward : listened).slice(0, MAX_ADDRESSES)
+    const outward = listened.filter((address) => !isLoopback(address))
+    const used = this.#used.flatMap((host) => outward.filter((address) => hostIn(address) === host))
+    const bridges = outward.length > 1 ? containerHosts() : []
+    const likely = outward.filter((address) => !bridges.includes(hostIn(address)!))
+    const ranked = [...new Set([...this.#announced, ...used, ...likely, ...outward])]
+    return ranked.length > 0 ? ranked : listened
   }
 
   /** Replaces the listen addresses. Connections that were accepted on a removed address are closed. */

@@ -191,6 +191,10 @@ export class Network implements Wires {
     return this.#transport.addresses()
   }
 
+  omittedAddresses(): string[] {
+    return this.#transport.omittedAddresses?.() ?? []
+  }
+
   /** Replaces the listen addresses. */
   async listen(addresses: readonly string[]): Promise<void> {
     await this.#transport.listen(addresses)

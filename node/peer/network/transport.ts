@@ -207,6 +207,11 @@ export class Libp2pTransport implements Transport {
       if (direction === 'inbound') node.services.dialer.connected(remotePeer.toString())
     })
     node.addEventListener('self:peer:update', () => this.#events?.addresses())
+    // libp2p does not expose the local address of a connection, but the other end reports it.
+    node.addEventListener('peer:identify', ({ detail: { observedAddr, connection } }) => {
+      if (observedAddr !== undefined && node.services.addresses.noteConnection(observedAddr, connection.remoteAddr))
+        this.#events?.addresses()
+    })
   }
 
   start(events: TransportEvents): void {
@@ -215,6 +220,10 @@ export class Libp2pTransport implements Transport {
 
   addresses(): string[] {
     return this.#node.services.addresses.all()
+  }
+
+  omittedAddresses(): string[] {
+    return this.#node.services.addresses.omitted()
   }
 
   async listen(addresses: readonly string[]): Promise<void> {

@@ -73,6 +73,8 @@ export interface Transport {
   readonly peer: string
   /** Returns the addresses at which this peer can be dialled, each ending in `/p2p/<peer>`. A peer that only dials has none. */
   addresses(): string[]
+  /** Returns the addresses for which `addresses` has no room. */
+  omittedAddresses?(): string[]
   /** Replaces the listen addresses. System errors are thrown unchanged. */
   listen(addresses: readonly string[]): Promise<void>
   /** Starts accepting connections. */

@@ -762,6 +762,8 @@ export interface Status {
   at: string
   upMs: number
   addresses: string[]
+  /** The addresses that this peer does not announce, because a record holds only eight. Earlier releases omit this field. */
+  omittedAddresses?: string[]
   /** The URL of the dashboard, or null if there is none. */
   http: string | null
   /** The values of `--proxy`. Peers of earlier releases omit this field. */

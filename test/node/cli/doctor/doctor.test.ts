@@ -32,6 +32,12 @@ describe('upstart doctor', () => {
         release: status.release
       })
 
+    it('N33: lists the addresses that the peer does not announce', async () => {
+      assert.deepEqual(graded(await found({}), 'addresses'), [])
+      const findings = await found({ omittedAddresses: [`/ip4/172.17.0.1/tcp/4001/p2p/${status.peer}`] })
+      assert.match(findings.find(({ about }) => about === 'addresses')!.text, /172\.17\.0\.1 port 4001/)
+    })
+
     it('reports only the clock that differs from the others', async () => {
       const minute = 60_000
       assert.deepEqual(graded(await found({}), 'clock'), ['good'])

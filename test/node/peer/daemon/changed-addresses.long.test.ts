@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { readProblems } from '../../../../node/peer/config/setting-problems.ts'
+import { hostIn } from '../../../../node/peer/network/address-strings.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../../harness/host-network.ts'
 
@@ -48,6 +49,27 @@ describe('hosts whose addresses change (network namespaces)', function () {
       host.route('10.7.0.100')
     }
     await until('they have met again', knows('10.7.0.2'), PATIENCE_MS)
+  })
+
+  it('N33: a host with many addresses announces first the one that works, and last that of a container bridge', async () => {
+    const lan = network.segment()
+    const hub = network.host('hub').join(lan, '10.0.0.1/24')
+    const crowded = network.host('crowded')
+    crowded.run('ip', 'link', 'add', 'docker0', 'up', 'type', 'veth', 'peer', 'name', 'guest')
+    crowded.run('ip', 'link', 'set', 'guest', 'up')
+    crowded.run('ip', 'address', 'add', '172.17.0.1/16', 'dev', 'docker0')
+    const unused = [1, 2, 3, 4, 5, 6, 7, 8].map((at) => `10.1.${at}.1`)
+    crowded.join(network.segment(), ...unused.map((ip) => `${ip}/24`)).join(lan, '10.0.0.2/24')
+    const flags = ['--listen', '/ip4/0.0.0.0/tcp/4001', '--no-mdns']
+    const first = await fleet.spawn('hub', 'g', [], { inside: hub.inside, flags })
+    const { peer } = await fleet.spawn('crowded', 'g', first.addresses, { inside: crowded.inside, flags })
+    const client = clientOn(hub, first.addresses)
+    const announced = async () => (await client.status()).peers.find((one) => one.peer === peer)?.addresses ?? []
+    await until('it announces that address', async () => hostIn((await announced())[0] ?? '') === '10.0.0.2')
+    // A command on the peer's own host does not count as a working connection.
+    const local = clientOn(crowded, [`/ip4/172.17.0.1/tcp/4001/p2p/${peer}`])
+    await local.status()
+    assert.deepEqual((await local.status()).omittedAddresses?.map(hostIn), [unused.at(-1), '172.17.0.1'])
   })
 
   it('J9: a peer serves without an address that it has used, and refuses a mistyped one', async () => {
