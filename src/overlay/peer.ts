@@ -316,6 +316,7 @@ export class Peer {
   #onOwnChange(event: EventOf<'ticket' | 'labels' | 'addresses' | 'annex'>): void {
     switch (event.type) {
       case 'ticket':
+        for (const root of event.roots ?? []) this.#gossip.roots.receive(root)
         return this.#context.admission.renew(event.ticket)
       case 'labels':
         return this.#onLabels(event)

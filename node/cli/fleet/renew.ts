@@ -189,8 +189,11 @@ class Renewal {
   async #deliver(member: SurveyedPeer, ticket: Ticket): Promise<string> {
     const { contact, neighbours, peer } = member
     const forwarders = neighbours.map((one) => this.#init.survey.find(one)).filter((one) => one.contact === 'current')
-    const routes =
-      contact === 'earlier' ? [] : [...(contact === 'current' ? [member] : []), ...forwarders.slice(0, MAX_FORWARDERS)]
+    // A peer that has missed a key rotation can verify neither its new ticket nor the operator's. If it refuses the roots, the
+    // delivery fails and explains why.
+    const responds = contact instanceof Refusal ? contact.code !== 'Unreachable' : contact !== undefined
+    if (responds) await this.#init.survey.sendRoots(member).catch(toRefusal)
+    const routes = contact === 'earlier' ? [] : [...(responds ? [member] : []), ...forwarders.slice(0, MAX_FORWARDERS)]
     let failure = contact instanceof Refusal ? contact : undefined
     for (const route of routes) {
       const receipt = await this.#init.sender
@@ -214,7 +217,7 @@ class Renewal {
     const state = await host.inspect()
     const { destination } = host.ssh
     if (state.peer !== member.peer) throw new Refusal('Usage', `${destination} no longer has this peer`)
-    await host.writeFile(state.ticketFile, ticket.text)
+    await host.writeTicket(state, ticket.text, this.#init.survey.trust)
     const written = `its new ticket was written to ${destination}`
     if (!state.isActive)
       throw new Refusal('Unreachable', `${written}, but the peer is not running`, {

@@ -3,6 +3,7 @@
  * revoked (SPEC A21). Asking a single peer is not enough, because a revocation may not have reached that peer, and because a
  * peer of a large fleet knows only some members.
  */
+
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
@@ -122,6 +123,19 @@ export class TicketSurvey {
 
   async readStatus({ peer, addresses }: SurveyedPeer): Promise<Status> {
     return await this.#withControl(peer, [...addresses], async (control) => (await control.status()) as Status)
+  }
+
+  /** Sends the fleet's roots to a peer that lacks the newest one. This needs no ticket, because each root signs the next. */
+  async sendRoots({ peer, addresses }: SurveyedPeer): Promise<void> {
+    const { root, roots } = this.trust
+    if (root.version === 1) return
+    const control = await openControl(this.#wires, peer, [...addresses])
+    try {
+      if ((await control.roots(root.version - 1)).length > 0) return
+      for (const { bytes } of roots.slice(1)) await control.injectRoot(bytes)
+    } finally {
+      await control.close()
+    }
   }
 
   async #withControl<Result>(

@@ -6,6 +6,7 @@ import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { TicketBody } from '../../../src/trust/ticket.ts'
 import { MAX_TICKET_BYTES } from '../../../src/trust/ticket.ts'
+import type { Trust } from '../../../src/trust/trust.ts'
 import { readBounded } from '../../base/files/bounded-file.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { openWires } from '../../client.ts'
@@ -43,7 +44,7 @@ export class HostAdmission {
     if (!known.isPrivate) return
     const ticket = wasRemoved ? undefined : await this.#setup.findTicket(state)
     if (wasRemoved || (ticket === undefined && !isListed && !state.hasStore))
-      return await issueTicket(this.#setup, applicant, ticket)
+      return await issueTicket(this.#setup, applicant, known, ticket)
     this.#survey ??= this.#surveyFleet().catch(toRefusal)
     const found = await this.#survey
     const survey = found instanceof Refusal ? undefined : found
@@ -71,7 +72,7 @@ export class HostAdmission {
         fix: advise('repair', 'renew it first', upstart`renew`)
       })
     this.#checkWitnesses(applicant, found)
-    await issueTicket(this.#setup, applicant, ticket)
+    await issueTicket(this.#setup, applicant, trust, ticket)
   }
 
   async #surveyFleet(): Promise<TicketSurvey> {
@@ -119,6 +120,7 @@ export class HostAdmission {
 async function issueTicket(
   setup: HostSetup,
   { remote, state, name }: Applicant,
+  trust: Trust,
   ticket: Pick<TicketBody, 'classes' | 'labels'> | undefined
 ): Promise<void> {
   const { steps } = setup
@@ -154,6 +156,6 @@ async function issueTicket(
           ]
         }
       )
-    await remote.writeFile(state.ticketFile, await readFile(out))
+    await remote.writeTicket(state, await readFile(out), trust)
   })
 }

@@ -129,7 +129,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
   const { store, key, trust } = await openPeerStore(options, opened)
   const tickets = trust.isPrivate ? await import('./joining/own-ticket.ts') : undefined
-  const entitlement = (await tickets?.loadEntitlement(options, trust, key.peer)) ?? { labels, classes }
+  const entitlement = (await tickets?.loadEntitlement(options, trust, key.peer, store)) ?? { labels, classes }
 
   const bundles = await openBundles(join(data, 'bundles'), {
     quotaBytes: options.bundleQuotaMib * MIB,

@@ -3,11 +3,14 @@
  * safe to interrupt and call again. All state is kept on the host, in the same locations that `scripts/deploy/install` and the
  * Ansible role use.
  */
+
 import { createReadStream, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse } from 'yaml'
+import { attempt, Refusal } from '../../../src/errors.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
+import { encodeRoots, openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { PACKAGE_DIRECTORY } from '../../base/startup/package.ts'
 import type { Configuration } from '../../peer/config/settings.ts'
 import { type Input, type Source, Ssh } from './ssh/ssh.ts'
@@ -217,6 +220,14 @@ export class RemoteHost {
   /** Replaces a file atomically. */
   async writeFile(path: string, input: Uint8Array | string): Promise<void> {
     await this.#run(`writing ${path}`, ['write_file', path, String(Buffer.byteLength(input))], input)
+  }
+
+  /** Writes a ticket, and before it the roots that verify it, because the peer may have missed a key rotation (SPEC A10). */
+  async writeTicket(state: HostState, ticket: Uint8Array | string, trust: Trust): Promise<void> {
+    const present = attempt(() => openTrust(Buffer.from(state.root ?? '')))
+    const version = present instanceof Refusal || present.fleet !== trust.fleet ? 1 : present.root.version
+    if (version < trust.root.version) await this.writeFile(state.configuration!.root, encodeRoots(trust))
+    await this.writeFile(state.ticketFile, ticket)
   }
 
   /** Installs a release alongside the one that is running. */

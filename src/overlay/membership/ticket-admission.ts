@@ -5,6 +5,7 @@
  * Tickets are checked again every minute and after each new statement or root. If a ticket has expired or was revoked, its
  * holder is disconnected and the holder's record is dropped.
  */
+
 import { attempt, Refusal } from '../../errors.ts'
 import { option, step, upstart } from '../../remedy.ts'
 import { SmallMap } from '../../small-map.ts'
@@ -35,6 +36,8 @@ export class TicketAdmission implements Admission {
   /** The tickets of the connected peers. */
   readonly #tickets = new SmallMap<string, Ticket>()
   #own: Ticket
+  /** A new ticket whose signer this peer does not know. It is tried again after each new root. */
+  #early: { text: string; root: number } | undefined
   #credit = STRANGERS_CREDIT
   #creditAt = 0
   /** The state of this peer's ticket when the last alarm was raised. */
@@ -45,7 +48,7 @@ export class TicketAdmission implements Admission {
     this.#context = context
     this.#gossip = gossip
     this.#membership = membership
-    this.#own = this.#openOwn(context.init.ticket)
+    this.#own = this.#openOwn(context.init.ticket, context.init.unverifiedTicket)
   }
 
   get own(): Ticket {
@@ -142,6 +145,7 @@ export class TicketAdmission implements Admission {
   renew(text: string): void {
     const ticket = attempt(() => this.#openOwn(text))
     if (ticket instanceof Refusal) {
+      if (ticket.code === 'UnknownKey') this.#early = { text, root: this.#gossip.roots.head.version }
       this.#context.outbox.alarm(ticket.code, `the new ticket is not valid: ${ticket.message}`)
       return
     }
@@ -157,6 +161,11 @@ export class TicketAdmission implements Admission {
   }
 
   tick(now: number): number {
+    const early = this.#early
+    if (early !== undefined && early.root < this.#gossip.roots.head.version) {
+      this.#early = undefined
+      this.renew(early.text)
+    }
     this.#warn(this.#context.unixTime())
     const { view } = this.#gossip
     for (const signed of [...view.all()]) if (!this.covers(signed)) view.drop(signed.record.peer)
@@ -169,7 +178,7 @@ export class TicketAdmission implements Admission {
     return now + CHECK_MS
   }
 
-  #openOwn(text: string | undefined): Ticket {
+  #openOwn(text: string | undefined, unverified?: Ticket): Ticket {
     const { init, labels } = this.#context
     const objects = Object.keys(this.#gossip.ownRecord.versionVector)
     if (text === undefined) {
@@ -178,8 +187,8 @@ export class TicketAdmission implements Admission {
       ]
       throw new Refusal('NotAdmitted', `this fleet is private, and peer ${init.peer} has no ticket`, { fix })
     }
-    const ticket = this.#open(text, { peer: init.peer, labels, objects })
-    if (ticket instanceof Refusal) throw ticket
+    const ticket = unverified ?? this.#gossip.roots.trust.openTicket(text)
+    checkTicket(ticket, { peer: init.peer, labels, objects })
     return ticket
   }
 
@@ -197,7 +206,9 @@ export class TicketAdmission implements Admission {
     const until = new Date(expires).toISOString()
     const isRevoked = number <= this.#context.statements.revokedUpTo(peer)
     const isInvalid = isRevoked || (now < expires && !this.isGood(this.#own))
-    const cause = isRevoked ? 'was revoked' : 'is signed by a key of an earlier root'
+    const cause = isRevoked
+      ? 'was revoked'
+      : 'is not signed by the admission keys of the newest root that this peer knows'
     const state = isInvalid ? cause : `${now >= expires ? 'expired' : 'expires'} at ${until}`
     if ((!isInvalid && now < expires - TICKET_WARNING_MS) || state === this.#warned) return
     this.#warned = state

@@ -470,8 +470,8 @@ export type Event =
   | { type: 'provisions'; lacks: Readonly<Record<string, string>> }
   /** The operator has changed this peer's labels. The driver has checked that its ticket allows them (SPEC J9). */
   | { type: 'labels'; labels: Record<string, string> }
-  /** This peer has been given a new ticket. */
-  | { type: 'ticket'; ticket: string }
+  /** This peer has been given a new ticket, and perhaps the roots that verify it, oldest first (SPEC A10). */
+  | { type: 'ticket'; ticket: string; roots?: readonly Uint8Array[] }
   /** The addresses at which this peer can be dialled have changed. */
   | { type: 'addresses'; addresses: string[] }
   /** These fields of this peer's annex have changed. An undefined value removes a field (SPEC O29). */

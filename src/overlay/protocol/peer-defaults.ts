@@ -1,5 +1,7 @@
 /** The configuration of a peer (SPEC O1), and the defaults for its limits, intervals and timeouts. All times are in milliseconds. */
+
 import type { DailyWindow } from '../../schedule/window.ts'
+import type { Ticket } from '../../trust/ticket.ts'
 import { DEFAULT_KEPT_RELEASES } from '../../upgrade/standing/kept-releases.ts'
 import type { AnnexFields } from './annex.ts'
 
@@ -23,6 +25,8 @@ export interface PeerInit {
   uploadHours?: DailyWindow | undefined
   /** The signed ticket that admits this peer to a private fleet. */
   ticket?: string | undefined
+  /** The contents of `ticket`, if the peer is to start with it even if the newest root does not accept its signatures (SPEC A10). */
+  unverifiedTicket?: Ticket | undefined
   /** The initial fields of the peer's annex. */
   annex?: AnnexFields
   /** The peers to dial at startup. */

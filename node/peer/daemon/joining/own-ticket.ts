@@ -11,6 +11,7 @@ import { readBounded } from '../../../base/files/bounded-file.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { ofFile } from '../../../base/os/system-errors.ts'
 import type { Configuration } from '../../config/settings.ts'
+import type { Store } from '../../store/store.ts'
 
 /** The newest ticket that `upstart renew` has delivered through the fleet (SPEC A20). */
 export const deliveredTicketFile = (data: string): string => join(data, 'delivered.ticket')
@@ -25,10 +26,19 @@ export async function readTicket(path: string, fix: string | Remedy = FIX): Prom
 }
 
 /** The labels and classes that this peer uses: the configured values, within the limits of its ticket. */
-export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string }
+export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string; unverifiedTicket?: Ticket }
 
-/** Returns the entitlement of a peer in a private fleet. @throws Refusal NotAdmitted if the peer has no ticket */
-export async function loadEntitlement(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
+/**
+ * Returns the entitlement of a peer in a private fleet. A peer that has run before accepts a ticket whose signatures its newest
+ * root does not accept, because a key rotation must not keep it from serving (SPEC A10). The other peers verify that ticket.
+ * @throws Refusal NotAdmitted if the peer has no ticket
+ */
+export async function loadEntitlement(
+  configuration: Configuration,
+  trust: Trust,
+  peer: string,
+  store: Pick<Store, 'read'>
+): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
   const admit = step('ask an operator to issue a ticket', upstart`admit ${peer}`)
   if (path === null) {
@@ -38,21 +48,34 @@ export async function loadEntitlement(configuration: Configuration, trust: Trust
     })
   }
   // The fix includes the peer id, because this is the only message that tells an operator the id of a new peer.
-  const ticket = await chooseTicket(path, configuration.data, [option('repair', null, admit)], (text) => {
-    const opened = trust.openTicket(text)
-    checkTicket(opened, { peer, labels, objects: classes ?? [] })
-    return opened
+  const choose = (open: (text: string) => Ticket): Promise<Ticket> =>
+    chooseTicket(path, configuration.data, [option('repair', null, admit)], (text) => {
+      const opened = open(text)
+      checkTicket(opened, { peer, labels, objects: classes ?? [] })
+      return opened
+    })
+  const entitle = (ticket: Ticket): Entitlement => ({
+    labels: { ...ticket.labels, ...labels },
+    classes: classes ?? ticket.classes,
+    ticket: ticket.text
   })
-  return { labels: { ...ticket.labels, ...labels }, classes: classes ?? ticket.classes, ticket: ticket.text }
+  const verified = await choose((text) => trust.openTicket(text)).catch(toRefusal)
+  if (!(verified instanceof Refusal) && verified.expires > Date.now()) return entitle(verified)
+  const hasRun = store.read('identity').has('identity')
+  const other = hasRun ? await choose(parseUnverified).catch(toRefusal) : verified
+  if (!(other instanceof Refusal) && other.fleet === trust.fleet) return { ...entitle(other), unverifiedTicket: other }
+  if (verified instanceof Refusal) throw verified
+  return entitle(verified)
+}
+
+function parseUnverified(text: string): Ticket {
+  const { content, expires } = parseTicket(Buffer.from(text))
+  return { ...content, expires, text }
 }
 
 /** Returns the ticket to present before the stored roots can be read, as during store repair. Its signature is not verified. */
 export async function readNewestTicket(path: string, data: string): Promise<string> {
-  const parse = (text: string): Ticket => {
-    const { content, expires } = parseTicket(Buffer.from(text))
-    return { ...content, expires, text }
-  }
-  return (await chooseTicket(path, data, FIX, parse)).text
+  return (await chooseTicket(path, data, FIX, parseUnverified)).text
 }
 
 /**

@@ -3,12 +3,14 @@
  * files (SPEC J9).
  */
 
+import { readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { checkTicket } from '../../../../src/trust/ticket.ts'
+import { openTrust } from '../../../../src/trust/trust.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import type { ConfigurationSource, ConfigurationWatch } from '../../config/configuration-watch.ts'
 import { type Check, type Problem, type SettingProblem, SettingProblems } from '../../config/setting-problems.ts'
@@ -73,7 +75,8 @@ export class SettingsMonitor {
     this.#followed = init.options
     const { options, core, TicketFile, post, now } = init
     const own = core.admission.own?.text
-    const renewed = (ticket: string): void => post({ type: 'ticket', ticket })
+    const renewed = (ticket: string): void =>
+      void readRoots(options.root).then((roots) => post({ type: 'ticket', ticket, roots }))
     this.#ticket =
       options.ticket === null || own === undefined || TicketFile === undefined
         ? null
@@ -180,6 +183,12 @@ export class SettingsMonitor {
     return [{ source: this.#sourceOf('ticket'), value: options.ticket ?? '', fault, ...problem }]
   }
 }
+
+/** Returns the roots in the root file, which may have been replaced along with the ticket. An embedded peer may have no such file. */
+const readRoots = (path: string): Promise<Uint8Array[]> =>
+  readFile(path)
+    .then((file) => openTrust(file).roots.map(({ bytes }) => bytes))
+    .catch(() => [])
 
 function* recordsOfOthers({ view, id }: PeerQueries): Iterable<PeerRecord> {
   for (const { record } of view.all()) if (record.peer !== id) yield record
