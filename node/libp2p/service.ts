@@ -37,7 +37,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   readonly #node: UpstartComponents
   readonly #init: UpstartInit
   /** Defined from the node's start until the peer has closed. */
-  #run: { options: ServiceOptions; starting: Promise<StartedPeer> } | undefined
+  #run: { options: Promise<ServiceOptions>; starting: Promise<StartedPeer> } | undefined
   /** Defined only while the peer runs. */
   #peer: StartedPeer | undefined
 
@@ -52,32 +52,42 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
    * on each. A refusal then also finds the node with nothing to close. Only the repair of a damaged store has to wait for the node.
    */
   async beforeStart(): Promise<void> {
-    const options = await this.#readOptions().catch(rethrowWithOptionNames)
-    const starting = this.#startPeer(options).catch(rethrowWithOptionNames)
+    const options = this.#readOptions()
+    const starting = options.then((read) => this.#startPeer(read)).catch(rethrowWithOptionNames)
+    // Another service may fail the node's start at any moment, and `beforeStop` then has to find this run.
     this.#run = { options, starting }
-    await Promise.race([starting, options.borrowed.needed])
+    await Promise.race([
+      starting,
+      options.then(
+        ({ borrowed }) => borrowed.needed,
+        () => starting
+      )
+    ])
   }
 
   start(): void {}
 
   async afterStart(): Promise<void> {
+    const run = this.#run
     // The peer may have stopped already.
-    if (this.#run === undefined) return
-    const { options, starting } = this.#run
-    options.borrowed.releaseDials()
-    const peer = await starting
-    if (options.joinTimeoutMs !== null) await peer.joined.catch(rethrowWithOptionNames)
+    if (run === undefined) return
+    const { borrowed, joinTimeoutMs } = await run.options
+    borrowed.releaseDials()
+    const peer = await run.starting
+    if (joinTimeoutMs !== null) await peer.joined.catch(rethrowWithOptionNames)
   }
 
-  /** The peer stops before the node closes its connections, so that running calls can still respond. */
+  /** The peer stops before the node closes its connections, so that running calls can still respond. If this rejected, the node would never stop. */
   async beforeStop(): Promise<void> {
     const run = this.#run
     if (run === undefined) return
-    run.options.borrowed.releaseDials()
     // The failure of a start is reported by `beforeStart` or `afterStart`.
-    const peer = await run.starting.catch(() => undefined)
+    const options = await run.options.catch(() => undefined)
+    options?.borrowed.releaseDials()
+    const [started] = await Promise.allSettled([run.starting])
     this.#peer = undefined
-    await peer?.close()
+    if (started.status === 'fulfilled')
+      await started.value.close().catch((error: unknown) => options?.log.error({ error }, 'did not shut down cleanly'))
     if (this.#run === run) this.#run = undefined
   }
 
@@ -150,9 +160,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
 
   /** The event waits until the peer has closed, so that a listener may restart the node at once. */
   #onStopped(detail: UpstartEvents['stopped']['detail']): void {
-    const emit = (): void => void this.safeDispatchEvent('stopped', { detail })
-    // The peer has logged any failure to close.
-    this.beforeStop().then(emit, emit)
+    void this.beforeStop().then(() => this.safeDispatchEvent('stopped', { detail }))
   }
 }
 

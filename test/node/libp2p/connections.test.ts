@@ -30,14 +30,58 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     const a = await nodes.start('a')
     const b = await nodes.start('b')
     const stranger = await nodes.stranger()
+    const opened: string[] = []
+    a.addEventListener('connection:open', ({ detail: connection }) => {
+      if (!connection.remotePeer.equals(stranger.peerId)) return
+      const newStream = connection.newStream.bind(connection)
+      connection.newStream = (protocols, options) => {
+        opened.push(String(protocols))
+        return newStream(protocols, options)
+      }
+    })
     await discover(a, stranger)
     await until('the stranger is identified', async () => (await a.peerStore.get(stranger.peerId)).protocols.length > 0)
-    let opened = 0
-    for (const protocol of overlayProtocols(fleet.keys.trust.fleet))
-      await stranger.handle(protocol, () => void opened++)
     await discover(a, b)
     await untilNeighbours(a, b)
-    assert.deepEqual([opened, await isTagged(a, stranger)], [0, false])
+    assert.deepEqual([opened.filter((one) => one.startsWith('/upstart/')), await isTagged(a, stranger)], [[], false])
+  })
+
+  it('N41: a node that has gained the service is found at its new address', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const a = await nodes.start('a')
+    const before = await nodes.stranger({ privateKey })
+    await discover(a, before)
+    await until('it is identified', async () => (await a.peerStore.get(before.peerId)).protocols.length > 0)
+    await before.stop()
+    await until('it is disconnected', () => a.getConnections().length === 0)
+    const b = await nodes.start('b', {}, { privateKey })
+    await discover(a, b)
+    await untilNeighbours(a, b)
+  })
+
+  it('N40: the owner may abort a connection in the event that shows a member', async () => {
+    const a = await nodes.start('a')
+    const b = await nodes.start('b')
+    let aborted = 0
+    a.addEventListener('peer:update', ({ detail: { peer } }) => {
+      if (!peer.protocols.some((one) => one.startsWith('/upstart/')) || aborted > 0) return
+      for (const connection of a.getConnections(peer.id)) {
+        aborted += 1
+        connection.abort(new Error('not now'))
+      }
+    })
+    await a.dial(b.getMultiaddrs())
+    await untilNeighbours(a, b)
+    assert.equal(aborted, 1)
+  })
+
+  it('N40: a node that has the key but no service does not hide the peer with that key', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const a = await nodes.start('a')
+    await (await nodes.stranger({ privateKey })).dial(a.getMultiaddrs())
+    const b = await nodes.start('b', { bootstrap: addressesOf(a) }, { privateKey })
+    await a.services.upstart.inject(fleet.statement({ what: 'pause', target: null }))
+    await until('the peer has the pause', () => b.services.upstart.status().pauses.length === 1)
   })
 
   it('N41: a member that the node has stored before the start is found', async () => {
@@ -67,7 +111,12 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     a.addEventListener('connection:prune', ({ detail }) =>
       pruned.push(...detail.map(({ remotePeer }) => `${remotePeer}`))
     )
-    for (let count = 0; count < 2; count++) await a.dial((await nodes.stranger()).getMultiaddrs())
+    for (let count = 0; count < 2; count++) {
+      const stranger = await nodes.stranger()
+      // Without its own tag, the neighbour would be worth less than these.
+      await a.peerStore.merge(stranger.peerId, { tags: { chat: { value: 10 } } })
+      await a.dial(stranger.getMultiaddrs())
+    }
     await until('a connection is pruned', () => pruned.length > 0)
     assert.deepEqual([pruned.includes(`${b.peerId}`), kept!.status], [false, 'open'])
   })

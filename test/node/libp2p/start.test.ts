@@ -42,6 +42,14 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     await assert.rejects(nodes.start('a', {}, { privateKey }), { name: 'Usage', fix: /Ed25519 .* privateKey/ })
   })
 
+  it('a node that fails to start for another reason leaves no peer behind', async () => {
+    const privateKey = await generateKeyPair('Ed25519')
+    const failing = () => ({ beforeStart: () => Promise.reject(new Error('no luck')), start() {}, stop() {} })
+    const root = join(fleet.directory, 'root.json')
+    await assert.rejects(nodes.start('a', { root }, { privateKey, services: { failing } }), /no luck/)
+    await nodes.start('a', { root }, { privateKey })
+  })
+
   it('a node without identify is refused', async () => {
     const services = { upstart: upstart({ data: join(fleet.directory, 'a'), root: fleet.keys.rootBytes }) }
     await assert.rejects(nodes.stranger({ services }), { name: 'UnmetServiceDependenciesError' })
@@ -50,8 +58,14 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
   it('N43: an open fleet is refused on a node that strangers can reach', async () => {
     const refusal = { name: 'Usage', fix: /allowAnyCaller/ }
     const loopback = '/ip4/127.0.0.1/tcp/0'
+    const appended = { listen: [loopback], appendAnnounce: ['/dns4/peer.example/tcp/443'] }
     const announced = { listen: [loopback], announce: ['/ip4/203.0.113.1/tcp/4001'] }
-    for (const addresses of [{ listen: ['/ip4/0.0.0.0/tcp/0'] }, { listen: [loopback, '/p2p-circuit'] }, announced])
+    for (const addresses of [
+      { listen: ['/ip4/0.0.0.0/tcp/0'] },
+      { listen: [loopback, '/p2p-circuit'] },
+      announced,
+      appended
+    ])
       await assert.rejects(nodes.start('a', {}, { addresses, transports: [tcp(), circuitRelayTransport()] }), refusal)
     await nodes.start('a', { allowAnyCaller: true }, { addresses: announced })
   })

@@ -1,5 +1,6 @@
 /** Builds the network of a peer on the libp2p node of another program (SPEC N40 to N43). */
 
+import type { Multiaddr } from '@multiformats/multiaddr'
 import { Refusal } from '../../../../src/errors.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import type { Trust } from '../../../../src/trust/trust.ts'
@@ -72,7 +73,9 @@ function readKey({ privateKey }: UpstartComponents): PeerKey {
 }
 
 function checkLocal({ addressManager }: UpstartComponents): void {
-  const outward = [...addressManager.getListenAddrs(), ...addressManager.getAnnounceAddrs()].find(
+  // The declared interface lacks this method of libp2p's address manager.
+  const appended = (addressManager as { getAppendAnnounceAddrs?(): Multiaddr[] }).getAppendAnnounceAddrs?.() ?? []
+  const outward = [...addressManager.getListenAddrs(), ...addressManager.getAnnounceAddrs(), ...appended].find(
     (one) => !isLocal(one)
   )
   if (outward === undefined) return

@@ -6,6 +6,7 @@
  * the peer is dialled, announces the overlay protocol or opens it. It ends with the connection, or with the peer's overlay stream.
  */
 
+import { setImmediate } from 'node:timers/promises'
 import type { Connection, PeerId, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Multiaddr } from '@multiformats/multiaddr'
@@ -108,20 +109,26 @@ export class BorrowedTransport implements Transport {
   }
 
   /** Dials through the node's connection manager, so that its gaters and limits apply. Without a signal, so does its time limit. */
-  async openConnection(target: PeerId | Multiaddr[], signal: AbortSignal | undefined): Promise<void> {
+  async openConnection(targets: Multiaddr[], signal: AbortSignal | undefined): Promise<void> {
     await this.#untilNodeRuns()
-    await this.#node.connectionManager.openConnection(target, { signal })
+    await this.#node.connectionManager.openConnection(targets, { signal })
   }
 
   async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
-    const connections = this.#connections(peer)
-    const connection = connections.find(({ direct }) => direct) ?? connections[0]
-    if (connection === undefined) throw unreachable(peer, 'not connected')
-    const wire = await openWire(connection, protocol, toWire, signal)
-    if (this.#events !== undefined) return wire
-    // No closing connection would end this stream.
-    wire?.abort('this peer has stopped')
-    throw unreachable(peer, 'this peer has stopped')
+    // yamux announces a stream in a microtask, and crashes the process if the connection has closed by then. The node's owner may close
+    // it in a listener of the very event that has led here.
+    await setImmediate()
+    const connections = this.#rankConnections(peer)
+    if (connections.length === 0) throw unreachable(peer, 'not connected')
+    for (const connection of connections) {
+      const wire = await openWire(connection, protocol, toWire, signal)
+      if (wire === undefined) continue
+      if (this.#events !== undefined) return wire
+      // No closing connection would end this stream.
+      wire.abort('this peer has stopped')
+      throw unreachable(peer, 'this peer has stopped')
+    }
+    return undefined
   }
 
   async handle(protocol: string, accept: (wire: Wire) => void): Promise<void> {
@@ -183,6 +190,14 @@ export class BorrowedTransport implements Transport {
 
   #connections(peer: string): Connection[] {
     return this.#node.connectionManager.getConnections(idOf(peer)).filter((one) => this.#mayUse(one))
+  }
+
+  /** Two nodes may have the peer's key. The one that has a session comes first, because the other one's peer may have yielded to it. */
+  #rankConnections(peer: string): Connection[] {
+    const overlay = this.#sessions.get(peer)
+    const rank = ({ streams, direct }: Connection): number =>
+      2 * Number(streams.some((one) => one === overlay)) + Number(direct)
+    return this.#connections(peer).sort((a, b) => rank(b) - rank(a))
   }
 
   #streams(peer: string): { stream: Stream; connection: Connection }[] {

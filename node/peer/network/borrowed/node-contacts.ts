@@ -21,7 +21,7 @@ const MAX_CANDIDATES = 256
 
 /** A discovered node whose protocols are unknown. */
 interface Candidate {
-  id: PeerId
+  addresses: Multiaddr[]
   isNearby: boolean
   isTried: boolean
 }
@@ -47,7 +47,7 @@ export class NodeContacts {
     this.#events = events
     const { signal } = this.#closing
     const onUpdate = ({ detail }: CustomEvent<{ peer: Peer; previous?: Peer }>): void => {
-      if (summarize(detail.peer) !== summarize(detail.previous)) this.#consider(detail.peer)
+      if (summarize(detail.peer) !== summarize(detail.previous)) this.#consider(detail.peer, true)
     }
     this.#node.events.addEventListener('peer:update', onUpdate, { signal })
     // A peer that connects again may change nothing in the store.
@@ -71,18 +71,22 @@ export class NodeContacts {
     this.#closing.abort()
   }
 
-  #consider({ id, protocols, addresses }: Peer): void {
+  /** @param isChanged whether its stored protocols may be outdated. A node that has new addresses may also have gained the service. */
+  #consider({ id, protocols, addresses }: Peer, isChanged = false): void {
     const peer = id.toString()
     if (peer === this.#transport.peer || this.#closing.signal.aborted) return
-    const usable = addresses.map(({ multiaddr }) => multiaddr).filter((one) => !this.#isConfined || isLocal(one))
+    const usable = addresses
+      .map(({ multiaddr }) => withPeer(multiaddr, peer))
+      .filter((one) => !this.#isConfined || isLocal(one))
     this.#candidates.delete(peer)
     if (usable.length === 0) return
+    const isUnknown = isChanged || protocols.length === 0
     if (this.#transport.isMember(protocols)) {
       this.#greet(id, protocols)
-      this.#events?.found(peer, selectAddresses(usable.map((address) => withPeer(address, peer))))
-    } else if (protocols.length === 0) {
+      this.#events?.found(peer, selectAddresses(usable))
+    } else if (isUnknown && !this.#transport.connected(peer)) {
       const isNearby = usable.some((address) => isPrivate(address) || isLocal(address))
-      setAsNewest(this.#candidates, peer, { id, isNearby, isTried: false }, MAX_CANDIDATES)
+      setAsNewest(this.#candidates, peer, { addresses: usable, isNearby, isTried: false }, MAX_CANDIDATES)
       this.#dialCandidates(({ isTried }) => !isTried)
     }
   }
@@ -105,7 +109,7 @@ export class NodeContacts {
       setAsNewest(this.#candidates, peer, { ...candidate, isTried: true }, MAX_CANDIDATES)
       const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ROUND_MS)])
       this.#transport
-        .openConnection(candidate.id, signal)
+        .openConnection(candidate.addresses, signal)
         .catch((error: unknown) => this.#log(`the discovered node ${peer} cannot be reached`, error))
     }
   }

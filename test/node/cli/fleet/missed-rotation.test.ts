@@ -100,7 +100,8 @@ describe('tickets after a key rotation', function () {
     try {
       hosts.add('b', id)
       await writeFile(fleet.path('hosts/bin/systemctl'), '#!/bin/sh\nexit 1\n')
-      const [root, ticket] = [hosts.path('b', 'root.json'), hosts.path('b', 'peer.ticket')]
+      const root = hosts.path('b', 'root.json')
+      const ticket = hosts.path('b', 'peer.ticket')
       await writeFile(hosts.path('b', 'peer.yaml'), `root: ${root}\nticket: ${ticket}\n`, { flag: 'a' })
       await copyFile(fleet.path('old.json'), root)
       await copyFile(fleet.path('b.ticket'), ticket)
