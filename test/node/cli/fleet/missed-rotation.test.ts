@@ -3,13 +3,13 @@
 import assert from 'node:assert/strict'
 import { copyFile, readFile, writeFile } from 'node:fs/promises'
 import { createPeer, type RunningPeer } from '../../../../node/index.ts'
-import { readSigner } from '../../../../node/peer/keys/operator-keys.ts'
+import { generateKeyFiles, readSigner } from '../../../../node/peer/keys/operator-keys.ts'
 import { loadPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import { ownDirectory } from '../../../../node/peer/store/data-directory.ts'
 import { parseTicket, signTicket } from '../../../../src/trust/signed-metadata.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
 import { startHere } from '../../../harness/embedded-peers.ts'
-import { until } from '../../../harness/fleet.ts'
+import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 import { StandInHosts } from '../../platform/hosts/stand-in-hosts.ts'
 import { ContextFleet } from '../context-fleet.ts'
 
@@ -133,5 +133,30 @@ describe('tickets after a key rotation', function () {
     )
     await fleet.upstart(`inject next.root.json --peer ${late.addresses()[0]}`)
     await until('the other uses its ticket', () => late.status().ticket!.number === numbers[1])
+  })
+})
+
+describe('a peer that cannot verify its ticket', function () {
+  this.timeout(90_000)
+  let fleet: LiveFleet
+  before(async () => {
+    fleet = await LiveFleet.create(0, true)
+  })
+  after(() => fleet.close())
+
+  it('A10: serves the clients on its own host', async () => {
+    const ticket = await fleet.admit('p')
+    const first = await fleet.embed('p', 'g', { ticket })
+    const client = await fleet.client(first.addresses())
+    await client.injectStatement(fleet.statement({ what: 'roster', group: 'g', number: 1, members: [first.id] }))
+    await client.injectUpgrade((await fleet.pack('kv/v1')).path)
+    await until('it serves', () => allAt(first.status(), 'KV', 1, 1))
+    await first.close()
+    await generateKeyFiles(`${ticket}.key`)
+    const { content, expires } = parseTicket(await readFile(ticket))
+    await writeFile(ticket, signTicket(content, expires, [await readSigner(`${ticket}.key`)]))
+    const peer = await fleet.embed('p', 'g', { ticket })
+    await peer.call({ class: 'KV', version: 1, method: 'put', args: ['a', 'b'], timeoutMs: 30_000 })
+    assert.equal(peer.status().ticket!.isGood, false)
   })
 })
