@@ -26,6 +26,7 @@ import { peerOfAddress } from './peer/network/addresses.ts'
 import type { Wires } from './peer/network/network.ts'
 import {
   type Control,
+  isBusy,
   type LockChange,
   type NotificationTest,
   openControl,
@@ -502,8 +503,8 @@ class LightClient implements Client {
   }
 
   /**
-   * Sends a control request. It retries once if the peer closed the idle connection at the same moment, which is safe because
-   * all requests are idempotent.
+   * Sends a control request. It retries once if the peer closed the connection while it was idle or waiting for its turn,
+   * which is safe because all requests are idempotent.
    */
   async #ask<T>(request: (control: Control) => Promise<T>): Promise<T> {
     const previous = this.#control
@@ -511,9 +512,8 @@ class LightClient implements Client {
     try {
       return await request(control)
     } catch (error) {
-      const wasClosed =
-        control === previous && !control.open && error instanceof Refusal && error.code === 'Unreachable'
-      if (!wasClosed) throw error
+      const wasClosed = !control.open && error instanceof Refusal && error.code === 'Unreachable'
+      if (!wasClosed || (control !== previous && !isBusy(error))) throw error
       return await request(await this.#openControl())
     }
   }

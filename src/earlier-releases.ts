@@ -34,6 +34,7 @@ export const PHRASES = {
   adoptionFailed: 'the last try failed',
   notAllowed: ', which this peer does not allow',
   unreachable: 'cannot be reached',
+  busy: 'the peer is busy with',
   noRecord: 'has sent no record',
   alreadyKnown: 'was known here already',
   loopbackOnly: 'this peer listens on loopback only'

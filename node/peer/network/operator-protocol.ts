@@ -4,7 +4,9 @@
  * There are limits on the number of wires, on the size of a request, and on the time that a client may take to send a request.
  */
 
+import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
+import { PHRASES } from '../../../src/earlier-releases.ts'
 import { attempt, decodeError, encodeError, Refusal, toRefusal } from '../../../src/errors.ts'
 import { hashSchema, nameSchema, versionSchema } from '../../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../../src/overlay/protocol/messages.ts'
@@ -98,7 +100,7 @@ export interface LockChange {
 }
 
 export interface ControlLimits {
-  /** The maximum number of concurrent wires. At the limit, the wire that has been idle longest is closed (SPEC N20). @default 16 */
+  /** The maximum number of concurrent wires. At the limit, the wire that has been idle longest is closed (SPEC N20). @default 32 */
   wires?: number
   /** The time allowed for receiving a request, including the idle time before it, in milliseconds. @default 30000 */
   requestMs?: number
@@ -114,6 +116,19 @@ const OTHER_RELEASE = 'use the same release of upstart as the peer'
 
 /** A client that waits holds one of the wires. */
 const MAX_WAIT_MS = 5_000
+/**
+ * A wire cannot be evicted while its request is handled. A request that may take seconds is therefore refused once such requests
+ * hold this share of the wires, which leaves the other wires to operator commands (SPEC N20).
+ */
+const SLOW_SHARES: Partial<Record<ControlRequest['op'], number>> = {
+  'until-changed': 0.5,
+  'kept-data': 0.75,
+  'stray-files': 0.75,
+  'test-notification': 0.75
+}
+/** A client retries a request for this long while the peer is busy, and pauses for about `BUSY_PAUSE_MS` between attempts. */
+const BUSY_PATIENCE_MS = 10_000
+const BUSY_PAUSE_MS = 200
 const MAX_PATH = 4096
 
 const pathsSchema = z.array(z.string().max(200)).max(256)
@@ -193,28 +208,44 @@ export type ControlRequest = z.infer<typeof requestSchema>
 type Reply = z.infer<typeof replySchema>
 
 export async function serveControl(wires: Wires, handlers: ControlHandlers, limits: ControlLimits = {}): Promise<void> {
-  const max = limits.wires ?? 16
+  const max = limits.wires ?? 32
   const slots = new SlotPool(max)
+  // These wires have found every slot in use. They stay open so that their clients can be told to retry.
+  const overflow = new SlotPool(max)
+  let slowRequests = 0
+  const answer = async (request: ControlRequest, client: ControlClient): Promise<Reply> => {
+    const share = SLOW_SHARES[request.op]
+    if (share === undefined) return await answerTo(request, handlers, client)
+    if (slowRequests >= share * max) throw busy(slowRequests)
+    slowRequests += 1
+    return await answerTo(request, handlers, client).finally(() => slowRequests--)
+  }
   await wires.serve(CONTROL, (wire) => {
     const timer = new RequestTimer(wire, limits.requestMs ?? 30_000)
-    if (!slots.acquire(timer)) {
-      timer.stop()
-      wire.abort(`the peer is busy with requests from ${max} other operators; try again`)
-      return
-    }
+    let hasSlot = slots.acquire(timer)
+    if (!hasSlot) overflow.acquire(timer)
     const client: ControlClient = { peer: wire.peer }
     let handling = 0
     const respond = async (payload: Uint8Array): Promise<Uint8Array> => {
+      hasSlot ||= slots.acquire(timer)
+      if (!hasSlot) return refusalFrame(busy(max), handlers)
+      overflow.release(timer)
       timer.stop()
       handling += 1
-      const answer = await handleRequest(payload, handlers, client)
+      let response: Uint8Array
+      try {
+        response = frameOf(await answer(decodeControlRequest(payload), client), MAX_REPLY_BYTES)
+      } catch (error) {
+        response = refusalFrame(error, handlers)
+      }
       // Start the timer before sending the response, so that a client that does not read the response cannot keep its slot.
       if (--handling === 0) timer.start()
-      return answer
+      return response
     }
     void serveRequests(wire, MAX_REQUEST_BYTES, respond, () => timer.onData(), isPiece).finally(() => {
       timer.stop()
       slots.release(timer)
+      overflow.release(timer)
     })
   })
 }
@@ -272,19 +303,18 @@ class RequestTimer implements SlotHolder {
   }
 }
 
-async function handleRequest(
-  payload: Uint8Array,
-  handlers: ControlHandlers,
-  client: ControlClient
-): Promise<Uint8Array> {
-  try {
-    return frameOf(await answerTo(decodeControlRequest(payload), handlers, client), MAX_REPLY_BYTES)
-  } catch (error) {
-    const { family, name, message } = encodeError(error, MAX_TEXT)
-    if (family === 'refusal') return frameOf({ answer: 'refused', name, text: message }, MAX_REPLY_BYTES)
-    handlers.fault(error)
-    throw error
-  }
+/** The refusal has a name that every release knows, so clients recognize it by its phrase. */
+const busy = (requests: number): Refusal =>
+  new Refusal('Unreachable', `${PHRASES.busy} ${requests} requests of other clients`, { fix: 'try again later' })
+
+export const isBusy = (error: unknown): boolean => error instanceof Refusal && error.message.includes(PHRASES.busy)
+
+/** Encodes a Refusal as a response. Any other error is reported as a fault, and thrown again. */
+function refusalFrame(error: unknown, handlers: ControlHandlers): Uint8Array {
+  const { family, name, message } = encodeError(error, MAX_TEXT)
+  if (family === 'refusal') return frameOf({ answer: 'refused', name, text: message }, MAX_REPLY_BYTES)
+  handlers.fault(error)
+  throw error
 }
 
 /** @throws Refusal Malformed */
@@ -424,7 +454,14 @@ export class Control extends RequestWire<Reply> {
   }
 
   async untilChanged(ms: number): Promise<void> {
-    expected(await this.#request({ op: 'until-changed', ms: Math.ceil(Math.min(ms, MAX_WAIT_MS)) }), 'waited')
+    const waitMs = Math.ceil(Math.min(ms, MAX_WAIT_MS))
+    try {
+      expected(await this.#request({ op: 'until-changed', ms: waitMs }, 0), 'waited')
+    } catch (error) {
+      if (!isBusy(error)) throw error
+      // The peer has no room for another waiting client, so this client polls.
+      await delay(waitMs)
+    }
   }
 
   async forceRestart(order: Uint8Array): Promise<void> {
@@ -486,10 +523,16 @@ export class Control extends RequestWire<Reply> {
     return expected(await this.#request({ op: 'lock', token, name, change }), 'accepted').text
   }
 
-  async #request(request: ControlRequest): Promise<Reply> {
-    const reply = await (request.op === 'inject-piece' ? this.requestWithBytes(request) : this.request(request))
-    if (reply.answer === 'refused') throw decodeError({ family: 'refusal', name: reply.name, message: reply.text })
-    return reply
+  async #request(request: ControlRequest, patienceMs = BUSY_PATIENCE_MS): Promise<Reply> {
+    const deadline = performance.now() + patienceMs
+    for (;;) {
+      const reply = await (request.op === 'inject-piece' ? this.requestWithBytes(request) : this.request(request))
+      if (reply.answer !== 'refused') return reply
+      const refusal = decodeError({ family: 'refusal', name: reply.name, message: reply.text })
+      if (!isBusy(refusal) || performance.now() >= deadline) throw refusal
+      await delay(BUSY_PAUSE_MS * (0.5 + Math.random()))
+      if (!this.open) throw refusal
+    }
   }
 }
 

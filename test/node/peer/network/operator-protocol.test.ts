@@ -16,6 +16,11 @@ import { FLEET, record, until } from './contract.ts'
 import { createMemoryNetwork, MemoryHub } from './memory-network.ts'
 
 const BUNDLE = 'b'.repeat(64)
+const busyWith = (requests: number) => ({
+  answer: 'refused',
+  name: 'Unreachable',
+  text: `the peer is busy with ${requests} requests of other clients; try again later`
+})
 const hub = new MemoryHub()
 let names = 0
 const forms: [string, () => Promise<Network>][] = [
@@ -234,9 +239,41 @@ for (const [name, create] of forms) {
         injected.push((await asks(client)).injectRoot(new Uint8Array(9)))
       }
       await until('all are under way', () => roots === 3)
-      await assert.rejects(asks(stranger), { name: 'Unreachable' })
+      const late = await openControl(stranger, server.peer, server.addresses())
+      const retried = late.status()
+      assert.deepEqual(await late.request({ op: 'status' }), busyWith(3))
       judge('judged')
       assert.deepEqual(await Promise.all(injected), ['judged', 'judged', 'judged'])
+      await retried
+    })
+
+    it('N20: slow requests leave slots for an operator command, and their clients retry or poll', async () => {
+      const { promise: changed, resolve: change } = Promise.withResolvers<void>()
+      let begun = 0
+      const slow = () => {
+        begun += 1
+        return changed
+      }
+      const [server, client] = await make({ wires: 4 }, { ...handlers, untilChanged: slow, keptData: slow })
+      const operator = await create()
+      networks.push(operator)
+      record(operator)
+      const open = (from = client) => openControl(from, server.peer, server.addresses())
+      const waiting = [(await open()).untilChanged(5_000), (await open()).untilChanged(5_000)]
+      await until('two clients wait', () => begun === 2)
+      const third = await open()
+      assert.deepEqual(await third.request({ op: 'until-changed', ms: 5_000 }), busyWith(2))
+      await third.untilChanged(0)
+      const kept = third.keptData('Cart', 1)
+      await until('another slow request has begun', () => begun === 3)
+
+      const control = await open(operator)
+      const retried = control.keptData('Cart', 1)
+      assert.equal(await control.injectRoot(new Uint8Array(9)), 'root of 9 bytes')
+      assert.equal(begun, 3)
+      change()
+      await Promise.all([...waiting, kept, retried])
+      assert.equal(begun, 4)
     })
 
     it('a peer that does not answer, or is gone, is Unreachable', async () => {
