@@ -163,8 +163,8 @@ export class CallError extends Error {
   constructor(name: CallErrorName, message: string, options: CallErrorOptions = {}) {
     super(message, options)
     this.name = name
-    if (MAY_HAVE_WAITED.has(name)) this.executed = options.executed ?? executedIn(message)
-    else this.executed = NOT_EXECUTED.has(name) ? 'no' : 'maybe'
+    if (NOT_EXECUTED.has(name)) this.executed = 'no'
+    else this.executed = options.executed ?? (MAY_HAVE_WAITED.has(name) ? executedIn(message) : 'maybe')
     this.crash = name === 'OutcomeUnknown' ? (options.crash ?? crashIn(message)) : undefined
     this.retryAfterMs = options.retryAfterMs
     this.serves = options.serves
@@ -172,8 +172,8 @@ export class CallError extends Error {
   }
 }
 
-/** Creates the error for a call that timed out or was cancelled before it started. */
-export const notExecuted = (name: 'DeadlineExceeded' | 'Cancelled', message: string): CallError =>
+/** Creates the error for a call that has failed before it started, if the error's name does not imply that. */
+export const notExecuted = (name: CallErrorName, message: string): CallError =>
   new CallError(name, message, { executed: 'no' })
 
 const executedIn = (message: string): Executed => (findPhrase(message, 'notExecuted') ? 'no' : 'maybe')

@@ -2,7 +2,7 @@
  * The representation of a call in transit (SPEC N21). The caller's router creates it, and the client, the server, the callee's
  * daemon and its host all pass on the same object. Only the calling program and the object's process decode the arguments.
  */
-import { CallError } from '../../../src/errors.ts'
+import { CallError, notExecuted } from '../../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../../src/names.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../../src/versions/author-api.ts'
@@ -96,7 +96,7 @@ export function encodeArguments(
   for (const one of call.args) {
     const size = one instanceof Uint8Array ? one.byteLength : typeof one === 'string' ? one.length : 0
     if (size > MAX_PAYLOAD_BYTES)
-      throw new CallError(
+      throw notExecuted(
         'PayloadTooLarge',
         `arguments of ${nameOf(call)}: ${size} bytes; at most ${MAX_PAYLOAD_BYTES} can be sent in one call`
       )

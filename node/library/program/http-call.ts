@@ -3,6 +3,7 @@ import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
+import { HttpError, refusedProblem } from '../../base/http/problem.ts'
 import { decodeBody, fromJson, resultToJson } from './json-values.ts'
 
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
@@ -38,17 +39,26 @@ export interface HttpCall {
   signal: AbortSignal
 }
 
-/** Performs the call. @returns the encoded result and its content type @throws CallError, Refusal */
+/** Performs the call. @returns the encoded result and its content type @throws CallError, HttpError */
 export async function performCall(
   called: Pick<CallRequest, 'class' | 'version' | 'method'>,
   call: (request: CallRequest) => Promise<Value>,
   { headers, body, signal }: HttpCall,
   cbor?: Codec
 ): Promise<{ type: string; body: string | Uint8Array }> {
-  const value = await call({ ...called, args: parseArguments(headers, body, cbor), signal, ...parseTarget(headers) })
+  let request: CallRequest
+  try {
+    request = { ...called, ...parseTarget(headers), args: parseArguments(headers, body, cbor), signal }
+  } catch (error) {
+    throw error instanceof Refusal ? refusedRequest(error) : error
+  }
+  const value = await call(request)
   if (cbor !== undefined && prefersCbor(headers.accept)) return { type: CBOR, body: cbor.encode(value) }
   return { type: 'application/json', body: resultToJson(value) }
 }
+
+/** Tells the client that nothing was executed. */
+const refusedRequest = (refusal: Refusal): HttpError => new HttpError({ ...refusedProblem(refusal)!, executed: 'no' })
 
 /** Whether the Accept header lists CBOR with a quality at least as high as that of JSON (RFC 9110, "Quality Values"). */
 function prefersCbor(accept = ''): boolean {
@@ -125,9 +135,11 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
     if (refusal === undefined && size <= MAX_BODY_BYTES) chunks.push(chunk)
   }
   if (size > MAX_BODY_BYTES)
-    throw new Refusal('Oversize', `the arguments are larger than ${MAX_BODY_BYTES} bytes`, {
-      fix: 'send less data in each call'
-    })
+    throw refusedRequest(
+      new Refusal('Oversize', `the arguments are larger than ${MAX_BODY_BYTES} bytes`, {
+        fix: 'send less data in each call'
+      })
+    )
   if (refusal !== undefined) throw refusal
   return Buffer.concat(chunks)
 }

@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Server } from 'node:http'
 import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'
 import { createServer } from '../../base/http/node-http.ts'
-import { refusedProblem, sendProblem } from '../../base/http/problem.ts'
+import { HttpError, refusedProblem, sendProblem } from '../../base/http/problem.ts'
 import { disconnectSignal, performCall, readBody } from './http-call.ts'
 
 /** Runs a function in the async context of a call that the program is handling. */
@@ -46,6 +46,7 @@ export class OutgoingCalls {
         response.writeHead(200, { 'content-type': type }).end(body)
       }
       answer().catch((error: Error) => {
+        if (error instanceof HttpError) return sendProblem(response, error.problem)
         const named = error.name === 'Error' ? {} : { title: error.name }
         sendProblem(response, refusedProblem(error) ?? { status: 500, ...named, detail: error.message })
       })

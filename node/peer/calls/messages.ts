@@ -4,7 +4,7 @@
  */
 
 import { z } from 'zod'
-import { CALL_ERROR_NAMES, CallError, decodeError, encodeError, Refusal } from '../../../src/errors.ts'
+import { CALL_ERROR_NAMES, CallError, decodeError, type Executed, encodeError, Refusal } from '../../../src/errors.ts'
 import { headSchema } from '../../../src/overlay/protocol/record.ts'
 import { MAX_TICKET_BYTES } from '../../../src/trust/ticket.ts'
 import { validated } from '../../../src/validation.ts'
@@ -114,18 +114,18 @@ export function writeCall(call: Call, id: number): Parts {
   if ((entry ?? object ?? by ?? simulates ?? position) !== undefined)
     fields.push(entry ?? null, object ?? null, by ?? null, simulates ?? null)
   if (position !== undefined) fields.push(position)
-  return framed(fields, call.args, () => nameOf(call))
+  return framed(fields, call.args, () => nameOf(call), 'no')
 }
 
 /** Throws CallError `PayloadTooLarge`. */
 export const writeReply = (call: Pick<CallFrame, 'id' | 'class' | 'method' | 'version'>, value: Encoded): Parts =>
-  framed([call.id], value, () => `result of ${nameOf(call)}`)
+  framed([call.id], value, () => `result of ${nameOf(call)}`, 'maybe')
 
-function framed(fields: unknown[], payload: Encoded, what: () => string): Parts {
+function framed(fields: unknown[], payload: Encoded, what: () => string, executed: Executed): Parts {
   try {
     return frameWith(fields, payload, MAX_FRAME_BYTES)
   } catch (error) {
-    throw new CallError('PayloadTooLarge', `${what()}: ${(error as Error).message}`, { cause: error })
+    throw new CallError('PayloadTooLarge', `${what()}: ${(error as Error).message}`, { cause: error, executed })
   }
 }
 

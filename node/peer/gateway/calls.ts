@@ -6,11 +6,10 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { decodeForeign } from '../../base/encoding/cbor.ts'
 import { encodeValue } from '../../base/encoding/value-codec.ts'
-import { HttpError, refusedProblem } from '../../base/http/problem.ts'
+import { HttpError } from '../../base/http/problem.ts'
 import {
   CALL_HEADERS,
   disconnectSignal,
-  type HttpCall,
   MAX_BODY_BYTES,
   performCall,
   readBody
@@ -71,7 +70,12 @@ export function addCalls(
       if (warning !== undefined) reply.header(WARNING_HEADER, warning)
     }
     const called = { class: className, version: pinned.version, method }
-    const answer = await perform(called, (request) => callFromGateway(request, onAttempt), { headers, body, signal })
+    const answer = await performCall(
+      called,
+      (request) => callFromGateway(request, onAttempt),
+      { headers, body, signal },
+      CBOR
+    )
     setUsedBytes(body.length + answer.body.length)
     reply.type(answer.type)
     return answer.body
@@ -140,24 +144,5 @@ const PROBLEM = {
     detail: { type: 'string' },
     retryAfterMs: { type: 'integer' },
     executed: { enum: ['no', 'maybe'], description: 'Whether the call was executed.' }
-  }
-}
-
-/** Performs a call. If the request is refused before the call is made, the problem tells the client that nothing was executed. */
-async function perform(
-  called: Parameters<typeof performCall>[0],
-  call: Parameters<typeof performCall>[1],
-  request: HttpCall
-): ReturnType<typeof performCall> {
-  let isCalled = false
-  const noting: typeof call = (one) => {
-    isCalled = true
-    return call(one)
-  }
-  try {
-    return await performCall(called, noting, request, CBOR)
-  } catch (error) {
-    const problem = isCalled ? undefined : refusedProblem(error)
-    throw problem === undefined ? error : new HttpError({ ...problem, executed: 'no' })
   }
 }

@@ -4,7 +4,16 @@
  * written together. An `Encoded` value is passed through without decoding if it is the last argument or the response.
  */
 import type { Duplex } from 'node:stream'
-import { CallError, decodeError, encodeError, Refusal } from '../../../src/errors.ts'
+import { withoutOutcome } from '../../../src/earlier-releases.ts'
+import {
+  CallError,
+  type CallErrorName,
+  decodeError,
+  type Executed,
+  encodeError,
+  notExecuted,
+  Refusal
+} from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { decodeFirst } from '../../base/encoding/cbor.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
@@ -142,7 +151,11 @@ export class IpcChannel {
       pending.begun = begun
       pending.wait = call.wait
       pending.stop = onDeadline(call, (error) => {
-        reject(error)
+        reject(
+          pending.sent
+            ? error
+            : notExecuted(error.name as CallErrorName, `${withoutOutcome(error.message)}; not executed`)
+        )
         this.#pending.delete(pending.id)
         if (!pending.sent) return this.#withdraw(pending)
         if (pending.begun !== undefined) this.#unbegun.set(pending.id, pending)
@@ -241,7 +254,7 @@ export class IpcChannel {
   }
 
   #send(message: unknown[], pending: PendingRequest | null): void {
-    const parts = this.#frame(message)
+    const parts = this.#frame(message, pending === null ? 'maybe' : 'no')
     const bytes = sizeOf(parts)
     const bounded = pending !== null && CALLS.has(pending.kind)
     if (bounded && this.#queuedBytes + bytes > this.#init.maxQueuedBytes) throw tooMany()
@@ -258,7 +271,7 @@ export class IpcChannel {
     }
   }
 
-  #frame(message: unknown[]): Parts {
+  #frame(message: unknown[], executed: Executed): Parts {
     const { maxFrameBytes } = this.#init
     const last = message.at(-1)
     try {
@@ -266,7 +279,7 @@ export class IpcChannel {
       message.pop()
       return frameWith(message, last, maxFrameBytes)
     } catch (error) {
-      throw asCallError(error as Error)
+      throw asCallError(error as Error, executed)
     }
   }
 
@@ -325,11 +338,13 @@ export class IpcChannel {
     this.#answer(id, kind, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
   }
 
-  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves, adapter]: unknown[]): Error {
+  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves, adapter, executed]: unknown[]): Error {
     const { mask } = this.#init
     const isResponse = CALLS.has(kind) && name !== 'ApplicationError'
     const message = mask === undefined || isResponse ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
-    return decodeError({ family, name, message, retryAfterMs, serves, adapter }, MAX_ERROR_LENGTH)
+    const error = decodeError({ family, name, message, retryAfterMs, serves, adapter }, MAX_ERROR_LENGTH)
+    // Only the daemon's word counts. Hosted code may pass on the error of a nested call after it has done other work.
+    return kind === 'outward' && executed === 'no' ? Object.assign(error, { executed }) : error
   }
 
   #answer(id: number, kind: string, handler: Handlers[string], args: unknown[], cost: number): void {
@@ -377,15 +392,17 @@ function tooMany(): CallError {
 
 function failure(id: number, error: unknown): unknown[] {
   const { family, name, message, retryAfterMs, serves, adapter } = encodeError(error, MAX_ERROR_LENGTH)
-  return [id, 'fail', family, name, message, retryAfterMs, serves, adapter]
+  const executed = error instanceof CallError ? error.executed : undefined
+  return [id, 'fail', family, name, message, retryAfterMs, serves, adapter, executed]
 }
 
 /**
  * Encodes arguments or a result from hosted code.
  * @param method the method that returned the value, if it is a result
+ * @param executed `no` if the value contains the arguments of a call
  * @throws CallError `ApplicationError` if it is not a plain value
  */
-export function encoded(value: Value, method?: string): Encoded {
+export function encoded(value: Value, method?: string, executed: Executed = 'maybe'): Encoded {
   try {
     return Encoded.of(value)
   } catch (error) {
@@ -393,15 +410,13 @@ export function encoded(value: Value, method?: string): Encoded {
     throw new CallError(
       'ApplicationError',
       method === undefined ? message : `the return value of ${method} is invalid: ${message}`,
-      {
-        cause: error
-      }
+      { cause: error, executed }
     )
   }
 }
 
 /** Converts an error from encoding arguments or a result into a CallError. */
-export function asCallError(error: Error): CallError {
-  if (error.name === 'Oversize') return new CallError('PayloadTooLarge', error.message)
-  return new CallError('ApplicationError', error.message, { cause: error })
+export function asCallError(error: Error, executed: Executed = 'maybe'): CallError {
+  if (error.name === 'Oversize') return new CallError('PayloadTooLarge', error.message, { executed })
+  return new CallError('ApplicationError', error.message, { cause: error, executed })
 }

@@ -272,7 +272,7 @@ function sendSocket(id: number, socket: Socket): Promise<void> {
 
 /** Sends a call to the daemon. Throws if the arguments are not plain values. */
 async function ask(kind: string, call: object, args: Value[]): Promise<Value> {
-  const answer: Encoded = await conversation.request(kind, call, encoded(args))
+  const answer: Encoded = await conversation.request(kind, call, encoded(args, undefined, 'no'))
   return answer.value
 }
 

@@ -92,10 +92,26 @@ describe('the gateway', function () {
       assert.equal(answer.headers['content-type'], 'application/problem+json')
       const problem = (await json(answer)) as { title: string; detail: string; executed?: string }
       assert.deepEqual([answer.statusCode, problem.title], [status, title], problem.detail)
-      if (title === 'Malformed') assert.equal(problem.executed, 'no', problem.detail)
+      if (status !== 404) assert.equal(problem.executed, status === 422 ? 'maybe' : 'no', problem.detail)
       if (status === 503) assert.equal(problem.detail, 'the service is unavailable; not executed')
     }
     assert.equal((await asked(calls, '/call/Value/get')).statusCode, 405)
+  })
+
+  it('N9: a call that exceeds a limit is reported as not executed, with that limit', async () => {
+    const cases: [body: string, headers: Record<string, string>, limit: RegExp][] = [
+      ['[]', { 'upstart-call-id': 'i'.repeat(201) }, /200 characters/],
+      ['[]', { 'upstart-deadline': '99999999' }, /timeout is not between/],
+      [`[${'0,'.repeat(256)}0]`, {}, /256 arguments/],
+      ['[{"__proto__":1}]', {}, /__proto__/],
+      // Each of these numbers takes nine bytes in CBOR.
+      [`[[${'0.1,'.repeat(1e6)}0]]`, {}, /at most \d+/]
+    ]
+    for (const [body, headers, limit] of cases) {
+      const problem = (await json(await asked(calls, '/call/Value/set', body, { headers }))) as Record<string, string>
+      assert.match(problem.detail!, limit)
+      assert.equal(problem.executed, 'no', problem.detail)
+    }
   })
 
   it('its interface is an OpenAPI document', async () => {

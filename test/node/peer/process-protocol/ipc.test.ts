@@ -6,7 +6,7 @@ import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import { eachLine } from '../../../../node/base/os/lines.ts'
 import { type Handlers, IpcChannel } from '../../../../node/peer/process-protocol/ipc.ts'
 import { RateLimit, throttled } from '../../../../node/peer/process-protocol/log-throttle.ts'
-import { CallError } from '../../../../src/errors.ts'
+import { CallError, notExecuted } from '../../../../src/errors.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 
 function pair(handlers: Handlers): IpcChannel {
@@ -42,6 +42,24 @@ describe('host: IPC channel', () => {
     channel.abandon('it was killed')
     await assert.rejects(start, { message: 'start, sent: false, it was killed' })
     await assert.rejects(channel.request('stop'), { message: 'stop, sent: false, it was killed' })
+  })
+
+  it('N9 a call that is not sent was not executed, but a call whose result cannot be sent was', async () => {
+    const large = Encoded.of(new Uint8Array(2_000_000))
+    const channel = pair({ call: () => large })
+    await assert.rejects(channel.request('call', large), { name: 'PayloadTooLarge', executed: 'no' })
+    await assert.rejects(channel.request('call'), { name: 'PayloadTooLarge', executed: 'maybe' })
+    const caller = new AbortController()
+    const queued = channel.call('call', { timeoutMs: 10_000, signal: caller.signal }, [])
+    caller.abort()
+    await assert.rejects(queued, { name: 'Cancelled', executed: 'no' })
+  })
+
+  it('N9 hosted code learns that the daemon has refused its call, and cannot claim the same of its own', async () => {
+    const refuse = () => Promise.reject(notExecuted('ApplicationError', 'too many arguments; not executed'))
+    const channel = pair({ outward: refuse, call: refuse })
+    await assert.rejects(channel.request('outward'), { executed: 'no' })
+    await assert.rejects(channel.request('call'), { executed: 'maybe' })
   })
 
   it('H4 outgoing calls in flight are limited, and calls above the limit fail with Unavailable', async () => {
