@@ -103,7 +103,8 @@ export function encodeArguments(
   }
   // Class instances are accepted, because programs written for earlier releases pass them and rely on their fields being sent.
   // The only values rejected here are strings with a lone surrogate, which encoding would corrupt.
-  const found = needsCare(call.args) ? findInexact(call.args) : undefined
+  const isSpecial = needsCare(call.args)
+  const found = isSpecial ? findInexact(call.args) : undefined
   if (found?.what === HALF_SURROGATE)
     throw new CallError(
       'ApplicationError',
@@ -111,7 +112,7 @@ export function encodeArguments(
       { executed: 'no' }
     )
   try {
-    return Encoded.of(call.args)
+    return Encoded.of(call.args, isSpecial)
   } catch (error) {
     const { message } = error as Error
     throw new CallError('ApplicationError', `arguments of ${nameOf(call)}: ${message}`, {

@@ -56,13 +56,21 @@ export function encodeToScratch(value: unknown): Uint8Array {
   return bytes
 }
 
-/** Validates and decodes a value. Byte strings in the result are views into `bytes`. @throws Refusal `Malformed` */
-export function decode(bytes: Uint8Array): unknown {
-  check(bytes)
+/**
+ * Validates and decodes a value. Byte strings in the result are views into `bytes`.
+ * @param maxItems limits the elements, keys and values of all containers together. An item of one byte can cost over a
+ * hundred bytes once it is decoded, so a limit on the size of a message is not enough.
+ * @throws Refusal `Malformed`
+ */
+export function decode(bytes: Uint8Array, maxItems?: number): unknown {
+  check(bytes, false, maxItems)
   return decodeChecked(bytes, walk.hasByteOrderMark)
 }
 
-/** Like `decode`, for CBOR from other programs. It also rejects invalid UTF-8, which decoding would silently alter. */
+/**
+ * Like `decode`, for CBOR from other programs. It also rejects invalid UTF-8, which decoding would silently alter, and counts
+ * byte strings as objects, because each of them becomes one.
+ */
 export function decodeForeign(bytes: Uint8Array): unknown {
   check(bytes, true)
   return decodeChecked(bytes, walk.hasByteOrderMark)
@@ -107,16 +115,16 @@ function decodeWithMarks(bytes: Uint8Array): unknown {
  * string keys other than `__proto__`, dates, bigints, null, undefined and booleans. Lengths must be definite, and the nesting
  * depth is limited.
  */
-export function check(bytes: Uint8Array, checksUtf8 = false): void {
-  if (walk.run(bytes, checksUtf8) !== bytes.byteLength)
+export function check(bytes: Uint8Array, isForeign = false, maxItems?: number): void {
+  if (walk.run(bytes, isForeign, maxItems) !== bytes.byteLength)
     throw new Refusal('Malformed', 'not a plain value: unexpected trailing bytes')
 }
 
 /** Decodes the first of several values, and returns it with the position of its end. Throws Refusal `Malformed`. */
-export function decodeFirst(bytes: Uint8Array): { value: unknown; end: number } {
+export function decodeFirst(bytes: Uint8Array, maxItems?: number): { value: unknown; end: number } {
   const fields = decodeFields(bytes)
   if (fields !== undefined) return fields
-  const end = walk.run(bytes)
+  const end = walk.run(bytes, false, maxItems)
   return { value: decodeChecked(bytes, walk.hasByteOrderMark, end), end }
 }
 
@@ -132,13 +140,15 @@ class Walk {
   readonly #left = new Float64Array(MAX_DEPTH + 1)
   readonly #isMap = new Uint8Array(MAX_DEPTH + 1)
   #objects = 0
-  #checksUtf8 = false
+  #itemsLeft = 0
+  #isForeign = false
   /** Whether the last walk found a long string that begins with a byte order mark. */
   hasByteOrderMark = false
 
   /** Validates one value and returns its end offset. */
-  run(bytes: Uint8Array, checksUtf8 = false): number {
-    this.#checksUtf8 = checksUtf8
+  run(bytes: Uint8Array, isForeign = false, maxItems = bytes.byteLength): number {
+    this.#isForeign = isForeign
+    this.#itemsLeft = maxItems
     this.hasByteOrderMark = false
     this.#bytes = bytes
     this.#position = 0
@@ -167,7 +177,8 @@ class Walk {
     const major = initial >> 5
     const short = initial & 31
     if (isKey && major !== 3) this.#refuse('a key that is not a string')
-    if (major >= 4 && major <= 6 && ++this.#objects > MAX_OBJECTS) this.#refuse(`more than ${MAX_OBJECTS} objects`)
+    const isObject = (major >= 4 && major <= 6) || (major === 2 && this.#isForeign)
+    if (isObject && ++this.#objects > MAX_OBJECTS) this.#refuse(`more than ${MAX_OBJECTS} objects`)
     switch (major) {
       case 0:
       case 1:
@@ -207,12 +218,14 @@ class Walk {
       bytes[start + 2] === 0xbf
     )
       this.hasByteOrderMark = true
-    if (this.#checksUtf8 && !isUtf8(bytes.subarray(start, this.#position))) this.#refuse('a string that is not UTF-8')
+    if (this.#isForeign && !isUtf8(bytes.subarray(start, this.#position))) this.#refuse('a string that is not UTF-8')
   }
 
   #enter(items: number, isMap: 0 | 1): void {
     // Every item takes at least one byte. A larger count is refused before anything is allocated for it.
     if (items > this.#bytes.byteLength - this.#position) this.#refuse('more items than bytes')
+    this.#itemsLeft -= items
+    if (this.#itemsLeft < 0) this.#refuse('too many items')
     if (this.#open > MAX_DEPTH) this.#refuse(`nested deeper than ${MAX_DEPTH}`)
     this.#left[this.#open] = items
     this.#isMap[this.#open] = isMap

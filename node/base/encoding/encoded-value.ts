@@ -18,10 +18,10 @@ export class Encoded {
     this.#hasByteOrderMark = foundByteOrderMark()
   }
 
-  /** Encodes a value. @throws Refusal `Malformed` if it is not a plain value */
-  static of(value: unknown): Encoded {
+  /** Encodes a value like `encodeValueToScratch`. @throws Refusal `Malformed` if it is not a plain value */
+  static of(value: unknown, isSpecial?: boolean): Encoded {
     // `Buffer.from` uses Node's shared pool for small values. A separate allocation would cost more than the encoding.
-    return new Encoded(Buffer.from(encodeValueToScratch(value)))
+    return new Encoded(Buffer.from(encodeValueToScratch(value, undefined, isSpecial)))
   }
 
   /** Validates received bytes without decoding or copying them. @throws Refusal `Malformed` */

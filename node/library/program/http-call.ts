@@ -3,6 +3,7 @@ import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
+import { MAX_OBJECTS } from '../../../src/versions/state-store.ts'
 import { HttpError, refusedProblem } from '../../base/http/problem.ts'
 import { decodeBody, fromJson, resultToJson } from './json-values.ts'
 
@@ -144,10 +145,35 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
   return Buffer.concat(chunks)
 }
 
-const isDeeper = (value: unknown, levels: number): boolean =>
-  typeof value === 'object' &&
-  value !== null &&
-  (levels === 0 || (Array.isArray(value) ? value : Object.values(value)).some((one) => isDeeper(one, levels - 1)))
+const [QUOTE, BACKSLASH, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\[]{}')
+
+/** Checks the limits on values (SPEC N3) before the parse, which needs about fifty bytes of memory for each bracket. */
+function checkBrackets(text: string): void {
+  const refuse = (problem: string): never => {
+    throw new Refusal('Malformed', `the arguments ${problem}`, { fix: 'flatten the value, or send it as a string' })
+  }
+  let depth = 0
+  let objects = 0
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at)
+    if (code === QUOTE) at = endOfString(text, at)
+    else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) depth -= 1
+    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) {
+      if (++depth > MAX_DEPTH) refuse(`are nested deeper than ${MAX_DEPTH} levels`)
+      if (++objects > MAX_OBJECTS) refuse(`contain more than ${MAX_OBJECTS} arrays and objects`)
+    }
+  }
+}
+
+/** Returns the position of the closing quote, or the end of the text if there is none. */
+function endOfString(text: string, start: number): number {
+  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
+    let backslashes = 0
+    while (text.charCodeAt(end - backslashes - 1) === BACKSLASH) backslashes += 1
+    if (backslashes % 2 === 0) return end
+  }
+  return text.length
+}
 
 function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {
   if (body.length === 0) return []
@@ -155,13 +181,10 @@ function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: C
   if (cbor !== undefined && headers['content-type']?.toLowerCase().startsWith(CBOR) === true) args = cbor.decode(body)
   else {
     const text = decodeBody(body, headers['content-type'])
+    // Each level takes two characters, so short bodies need no check.
+    if (text.length > 2 * MAX_DEPTH) checkBrackets(text)
     try {
       args = fromJson(text)
-      // Each level takes two characters, so short bodies need no check.
-      if (text.length > 2 * MAX_DEPTH && isDeeper(args, MAX_DEPTH))
-        throw new Refusal('Malformed', `the arguments are nested deeper than ${MAX_DEPTH} levels`, {
-          fix: 'flatten the value, or send it as a string'
-        })
     } catch (cause) {
       if (cause instanceof Refusal) throw cause
       throw new Refusal('Malformed', `the body is not valid JSON: ${(cause as Error).message}`, { cause })

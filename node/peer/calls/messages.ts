@@ -22,6 +22,8 @@ export const WINDOW_BYTES = 16 * 1024 * 1024
 /** The minimum credit that a call uses. Because of this minimum, the window also limits the number of calls in flight to 4096. */
 export const MIN_COST_BYTES = 4096
 const MAX_TEXT = 1000
+/** The limit on the items of a message, apart from its arguments or its result. Valid messages have fewer than twenty. */
+const MAX_ITEMS = 64
 
 /** A call together with the id that identifies it on the wire. */
 export type CallFrame = Call & { kind: 'call'; id: number }
@@ -59,14 +61,14 @@ const FIELD_COUNTS: readonly number[] = [7, 11, 12]
 
 /** @throws Refusal Malformed */
 export const readFromCaller = (payload: Uint8Array): FromCaller =>
-  isArray(payload) ? readCall(payload) : validated(fromCaller, decode(payload), 'call message')
+  isArray(payload) ? readCall(payload) : validated(fromCaller, decode(payload, MAX_ITEMS), 'call message')
 
 /** @throws Refusal Malformed */
 export const readFromCallee = (payload: Uint8Array): FromCallee =>
-  isArray(payload) ? readReply(payload) : validated(fromCallee, decode(payload), 'call message')
+  isArray(payload) ? readReply(payload) : validated(fromCallee, decode(payload, MAX_ITEMS), 'call message')
 
 function readCall(payload: Uint8Array): CallFrame {
-  const { value, end } = decodeFirst(payload)
+  const { value, end } = decodeFirst(payload, MAX_ITEMS)
   const fields = value as any[]
   const [id, className, version, method, callId, timeoutMs, flags, entry, object, by, simulates, position] = fields
   const isFrame =
@@ -97,7 +99,7 @@ function readCall(payload: Uint8Array): CallFrame {
 }
 
 function readReply(payload: Uint8Array): ReplyFrame {
-  const { value, end } = decodeFirst(payload)
+  const { value, end } = decodeFirst(payload, MAX_ITEMS)
   const fields = value as number[]
   const id = fields[0]!
   if (fields.length !== 1 || !isWithin(id, 1, Number.MAX_SAFE_INTEGER))

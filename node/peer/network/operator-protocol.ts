@@ -107,6 +107,8 @@ export interface ControlLimits {
 }
 
 const MAX_REQUEST_BYTES = MAX_PIECE_BYTES + 4096
+/** The request with the most items is `stray-files`, which has up to 512 paths. */
+const MAX_REQUEST_ITEMS = 1_024
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
 /** The maximum number of items in a response. It keeps the response within 4 MiB. */
@@ -319,7 +321,7 @@ function refusalFrame(error: unknown, handlers: ControlHandlers): Uint8Array {
 
 /** @throws Refusal Malformed */
 export const decodeControlRequest = (payload: Uint8Array): ControlRequest =>
-  validated(requestSchema, decode(payload), 'request', OTHER_RELEASE)
+  validated(requestSchema, decode(payload, MAX_REQUEST_ITEMS), 'request', OTHER_RELEASE)
 
 async function answerTo(request: ControlRequest, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {
   switch (request.op) {

@@ -23,6 +23,8 @@ import type { Wire } from './wire.ts'
  * the data that the peer missed.
  */
 export const MAX_QUEUED_BYTES = 64 * 1024 * 1024
+/** The message with the most items is a full digest, which has about 11,400. */
+const MAX_MESSAGE_ITEMS = 32_768
 const frames = new WeakMap<Message, [Uint8Array]>()
 
 /**
@@ -257,7 +259,7 @@ export class Inbound {
         try {
           const next = payloads.next()
           if (next.done) break
-          message = this.#receive(decode(next.value))
+          message = this.#receive(decode(next.value, MAX_MESSAGE_ITEMS))
         } catch (error) {
           this.#ended = true
           this.#chunks.length = 0
@@ -281,6 +283,6 @@ export class Inbound {
 }
 
 /** @throws Refusal Malformed */
-export const decodeMessage = (payload: Uint8Array): Message => parsedMessage(decode(payload))
+export const decodeMessage = (payload: Uint8Array): Message => parsedMessage(decode(payload, MAX_MESSAGE_ITEMS))
 
 const parsedMessage = (value: unknown): Message => validated(messageSchema, value, 'message')

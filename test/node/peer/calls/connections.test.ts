@@ -413,7 +413,7 @@ describe('calls: frames', () => {
       method: fc.constant('get'),
       args: fc
         .array(fc.oneof(fc.string(), fc.integer(), fc.constant(undefined), fc.bigInt()), { maxLength: 5 })
-        .map(Encoded.of),
+        .map((one) => Encoded.of(one)),
       callId: fc.string({ minLength: 1, maxLength: 200 }),
       held: fc.boolean(),
       observersOnly: fc.boolean(),

@@ -3,7 +3,15 @@ import { randomBytes } from 'node:crypto'
 import { Encoder } from 'cbor-x'
 import fc from 'fast-check'
 import { decodeFields, encodeFields } from '../../../../node/base/encoding/call-fields.ts'
-import { check, decode, decodeFirst, encode, MAX_DEPTH, MAX_OBJECTS } from '../../../../node/base/encoding/cbor.ts'
+import {
+  check,
+  decode,
+  decodeFirst,
+  decodeForeign,
+  encode,
+  MAX_DEPTH,
+  MAX_OBJECTS
+} from '../../../../node/base/encoding/cbor.ts'
 import { FrameReader, frame, frameAround, frameOf, isUnshared } from '../../../../node/base/encoding/frames.ts'
 import { decodeMessage } from '../../../../node/peer/network/peer-session.ts'
 
@@ -170,6 +178,7 @@ describe('network: encodings', () => {
     assert.equal((decode(array(MAX_OBJECTS + 1, 0x01)) as unknown[]).length, MAX_OBJECTS + 1)
     assert.equal((decode(array(MAX_OBJECTS - 1, 0x80)) as unknown[]).length, MAX_OBJECTS - 1)
     for (const item of [0x80, 0xa0]) assert.throws(() => decode(array(MAX_OBJECTS, item)), { name: 'Malformed' })
+    assert.throws(() => decodeForeign(array(MAX_OBJECTS, 0x40)), { name: 'Malformed' })
   })
 
   it('a large frame that arrives byte by byte is reassembled correctly', () => {
@@ -190,7 +199,10 @@ describe('network: encodings', () => {
     assert.deepEqual([...reader.read(head), ...reader.read(half)], [])
     const next = frameOf('next', 100)
     const frames = [...reader.read(Buffer.concat([bytes.subarray(100_000), next]))]
-    assert.deepEqual(frames.map(decode), [{ ...message, bytes: Buffer.from(message.bytes) }, 'next'])
+    assert.deepEqual(
+      frames.map((one) => decode(one)),
+      [{ ...message, bytes: Buffer.from(message.bytes) }, 'next']
+    )
     assert.deepEqual(frames.map(isUnshared), [true, false])
     assert.throws(() => frameAround(message, 300_000), { name: 'Oversize' })
   })
