@@ -5,7 +5,7 @@ import type { CallRequest, CallTarget, Value } from '../../../src/versions/autho
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
 import { MAX_OBJECTS } from '../../../src/versions/state-store.ts'
 import { HttpError, refusedProblem } from '../../base/http/problem.ts'
-import { decodeBody, fromJson, resultToJson } from './json-values.ts'
+import { decodeBody, endOfString, fromJson, resultToJson } from './json-values.ts'
 
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
 const CBOR = 'application/cbor'
@@ -145,7 +145,7 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
   return Buffer.concat(chunks)
 }
 
-const [QUOTE, BACKSLASH, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\[]{}')
+const [QUOTE, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"[]{}')
 
 /** Checks the limits on values (SPEC N3) before the parse, which needs about fifty bytes of memory for each bracket. */
 function checkBrackets(text: string): void {
@@ -163,16 +163,6 @@ function checkBrackets(text: string): void {
       if (++objects > MAX_OBJECTS) refuse(`contain more than ${MAX_OBJECTS} arrays and objects`)
     }
   }
-}
-
-/** Returns the position of the closing quote, or the end of the text if there is none. */
-function endOfString(text: string, start: number): number {
-  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
-    let backslashes = 0
-    while (text.charCodeAt(end - backslashes - 1) === BACKSLASH) backslashes += 1
-    if (backslashes % 2 === 0) return end
-  }
-  return text.length
 }
 
 function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {

@@ -6,11 +6,8 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
-/** Features of `JSON` that are missing from TypeScript's type declarations. */
-const { parse, rawJSON } = JSON as unknown as {
-  parse(text: string, reviver?: (key: string, value: unknown, context: { source?: string }) => unknown): unknown
-  rawJSON(text: string): unknown
-}
+/** This feature of `JSON` is missing from TypeScript's type declarations. */
+const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown }
 
 /** The maximum number of digits in an integer. Parsing time grows quadratically with the length. */
 const MAX_DIGITS = 2_400
@@ -89,15 +86,49 @@ export function withAllDigits(value: number | bigint): unknown {
  * @throws SyntaxError if the input is not JSON
  */
 export function fromJson(text: string): Value {
-  if (!UNUSUAL.test(text)) return parse(text) as Value
-  return parse(text, (key, value, { source = '' }) => {
-    checkText(key)
-    if (typeof value === 'string') checkText(value)
-    if (typeof value !== 'number' || Number.isSafeInteger(value)) return value
-    if (/^-?\d+$/.test(source)) return exact(source)
-    if (Number.isFinite(value)) return value
-    throw new Refusal('Malformed', `the number ${shortened(source)} is too large`, { fix: 'send it as a string' })
-  }) as Value
+  const value: Value = JSON.parse(text)
+  if (!UNUSUAL.test(text)) return value
+  // A reviver would be simpler, but it needs about a hundred bytes of memory for each value.
+  const parts: string[] = []
+  const integers: bigint[] = []
+  let copied = 0
+  const tokens = /"|-?\d[\d.eE+-]*/g
+  for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
+    const { 0: source, index } = found
+    if (source === '"') {
+      tokens.lastIndex = endOfString(text, index) + 1
+      const literal = text.slice(index, tokens.lastIndex)
+      checkText(literal.includes('\\u') ? JSON.parse(literal) : literal)
+    } else if (!Number.isSafeInteger(Number(source)) && /^-?\d+$/.test(source)) {
+      parts.push(text.slice(copied, index), `"${INTEGER_MARK}${integers.push(exact(source)) - 1}"`)
+      copied = tokens.lastIndex
+    } else if (!Number.isFinite(Number(source)))
+      throw new Refusal('Malformed', `the number ${shortened(source)} is too large`, { fix: 'send it as a string' })
+  }
+  return integers.length === 0 ? value : withIntegers(JSON.parse(parts.join('') + text.slice(copied)), integers)
+}
+
+/** Begins a string that stands for a large integer. It is half of a surrogate pair, so no accepted string begins with it. */
+const INTEGER_MARK = '\udc00'
+
+/** Replaces the marked strings in place. */
+function withIntegers(value: Value, integers: readonly bigint[]): Value {
+  if (typeof value === 'string') return value[0] === INTEGER_MARK ? integers[Number(value.slice(1))] : value
+  if (typeof value !== 'object' || value === null) return value
+  const members = value as Record<string | number, Value>
+  for (const key of Array.isArray(value) ? value.keys() : Object.keys(value))
+    members[key] = withIntegers(members[key], integers)
+  return value
+}
+
+/** Returns the position of the closing quote, or the end of the text if there is none. */
+export function endOfString(text: string, start: number): number {
+  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
+    let backslashes = 0
+    while (text[end - backslashes - 1] === '\\') backslashes += 1
+    if (backslashes % 2 === 0) return end
+  }
+  return text.length
 }
 
 function exact(source: string): bigint {

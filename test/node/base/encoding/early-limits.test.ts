@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { encode, MAX_DEPTH, MAX_OBJECTS } from '../../../../node/base/encoding/cbor.ts'
 import type { HttpError } from '../../../../node/base/http/problem.ts'
 import { performCall } from '../../../../node/library/program/http-call.ts'
+import { fromJson } from '../../../../node/library/program/json-values.ts'
 import { readFromCallee, readFromCaller } from '../../../../node/peer/calls/messages.ts'
 import { decodeControlRequest } from '../../../../node/peer/network/operator-protocol.ts'
 import { decodeMessage } from '../../../../node/peer/network/peer-session.ts'
@@ -28,6 +29,24 @@ describe('limits before the parse', () => {
     await post(`${'[ '.repeat(MAX_DEPTH)}${']'.repeat(MAX_DEPTH)}`)
     await post(`[[${'[],'.repeat(MAX_OBJECTS - 2)}0]]`)
     await post(JSON.stringify(['\\', `"${'['.repeat(200)}`, '', `\\"${'{'.repeat(200)}`]))
+  })
+
+  it('large integers are read without a reviver, which needs memory for each value', () => {
+    const { parse } = JSON
+    JSON.parse = (text, reviver) => (reviver === undefined ? parse(text) : assert.fail('a reviver was used'))
+    try {
+      const large = '12345678901234567890'
+      const text = `[${large},{"${large}":"\\"${large}\\\\","__proto__":[-${large}]},1e1,-0,0.${large}]`
+      const fields = { [large]: `"${large}\\`, ['__proto__']: [-BigInt(large)] }
+      assert.deepEqual(fromJson(text), [BigInt(large), fields, 10, -0, Number(`0.${large}`)])
+      assert.throws(() => fromJson(`[${large},"\\udc000"]`), { name: 'Malformed' })
+      assert.throws(() => fromJson(`{${large}:1}`), { name: 'SyntaxError' })
+      // The module must not have kept its own reference to the original function.
+      JSON.parse = () => 'replaced'
+      assert.equal(fromJson('1e1'), 'replaced')
+    } finally {
+      JSON.parse = parse
+    }
   })
 
   it('N3: a message with too many items is refused before it is decoded', () => {
