@@ -19,6 +19,8 @@ export interface Contender {
 export type Measured = Timed & {
   /** The CPU time of all the contender's processes, in microseconds per call. */
   cpuUs: number
+  /** The part of it that the first of those processes uses. Only `inTurns` measures it. */
+  callerCpuUs?: number
 }
 /** Limits a measurement to `rounds` rounds, or fewer if `performance.now()` passes `endsAt`. At least one round always runs. */
 export interface Pace {
@@ -45,9 +47,11 @@ export async function inTurns(contenders: readonly Contender[], shape: Shape, pa
     for (let turn = 0; turn < contenders.length; turn++) {
       const { name, side, request, pids } = contenders[(turn + round + 1) % contenders.length]!
       const before = await spentUs(pids)
+      const callerBefore = await spentUs(pids.slice(0, 1))
       const timed = await side.call.run(shape, request)
       const cpuUs = ((await spentUs(pids)) - before) / shape.calls
-      if (round >= 0) measured.get(name)!.push({ ...timed, cpuUs })
+      const callerCpuUs = ((await spentUs(pids.slice(0, 1))) - callerBefore) / shape.calls
+      if (round >= 0) measured.get(name)!.push({ ...timed, cpuUs, callerCpuUs })
     }
   }
   return measured

@@ -3,7 +3,13 @@
  * or as an embedded peer that calls other peers.
  */
 import { Agent, request } from 'node:http'
+import { noise } from '@chainsafe/libp2p-noise'
+import { yamux } from '@chainsafe/libp2p-yamux'
+import { identify } from '@libp2p/identify'
+import { tcp } from '@libp2p/tcp'
+import { createLibp2p } from 'libp2p'
 import { type CallRequest, createClient, createPeer } from '../../../../node/index.ts'
+import { upstart } from '../../../../node/libp2p.ts'
 import { callGrpc, callRaw, openHop, serveGrpc, serveRaw } from './baselines.ts'
 
 /** A workload. The number of calls is fixed, so that every contender does the same work in every run. */
@@ -45,6 +51,18 @@ export async function connectClient(root: string, peers: string[]): Promise<void
 export async function startPeer(root: string, data: string, group: string, bootstrap: string[]): Promise<void> {
   const peer = await createPeer({ root, data, group, bootstrap, sandbox: 'none' })
   call = (payload, called) => peer.call(filled(called!, payload))
+}
+
+/** Starts the same peer as `startPeer`, but as a service of a libp2p node with default settings. */
+export async function startService(root: string, data: string, group: string, bootstrap: string[]): Promise<void> {
+  const { services } = await createLibp2p({
+    addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
+    transports: [tcp()],
+    connectionEncrypters: [noise()],
+    streamMuxers: [yamux()],
+    services: { identify: identify(), upstart: upstart({ root, data, group, bootstrap, sandbox: 'none' }) }
+  })
+  call = (payload, called) => services.upstart.call(filled(called!, payload))
 }
 
 /** Sends subsequent calls through a gateway, with one connection per request in flight. Each request has a deadline. */

@@ -45,7 +45,7 @@ export const atMost = (target: number, found: Spread, unit: Row['unit'] = '×') 
 
 export function figuresOf(shape: string, rounds: Rounds): Figure[] {
   return [...rounds].map(([name, measured]) => {
-    const of = (key: keyof Measured) => spreadOf(measured.map((one) => one[key]))
+    const of = (key: Exclude<keyof Measured, 'callerCpuUs'>) => spreadOf(measured.map((one) => one[key]))
     return { shape, name, perSecond: of('perSecond'), p50Us: of('p50Us'), p99Us: of('p99Us'), cpuUs: of('cpuUs') }
   })
 }

@@ -38,6 +38,7 @@ const own = (name: string): string => fileURLToPath(new URL(`./${name}`, import.
 const p50 = (ours: Measured, baseline: Measured): number => ours.p50Us / baseline.p50Us
 const rate = (ours: Measured, baseline: Measured): number => ours.perSecond / baseline.perSecond
 const cpu = (ours: Measured, baseline: Measured): number => ours.cpuUs / baseline.cpuUs
+const callerCpu = (ours: Measured, baseline: Measured): number => ours.callerCpuUs! / baseline.callerCpuUs!
 const p99More = (ours: Measured, baseline: Measured): number => (ours.p99Us - baseline.p99Us) / 1000
 
 /** Starts one daemon, installs the given upgrades in order, and connects a client process to the daemon. */
@@ -122,6 +123,47 @@ const echo: Topic = async (pace) => {
     return found
   } finally {
     await Promise.all(sides.map((side) => side.end()))
+    await fleet.close()
+  }
+}
+
+/** A round has to use many ticks of CPU time in the caller alone. */
+const SERVICE_LOADS: readonly [string, Shape][] = [
+  ['64 B, 1 in flight', { inFlight: 1, bytes: 64, calls: 5_000 }],
+  ['64 B, 64 in flight', { inFlight: 64, bytes: 64, calls: 50_000 }]
+]
+
+/** Compares calls from a libp2p node with the service with calls from `createPeer`. Both call the same daemon. */
+const service: Topic = async (pace) => {
+  const fleet = await LiveFleet.create()
+  const sides = { service: newCaller(), createPeer: newCaller() }
+  const found: Found = { rows: [], figures: [] }
+  try {
+    const root = join(fleet.directory, 'root.json')
+    const daemon = await fleet.spawn('callee')
+    await sides.service.call.startService(root, join(fleet.directory, 'service'), 'g1', daemon.addresses)
+    await sides.createPeer.call.startPeer(root, join(fleet.directory, 'own'), 'g2', daemon.addresses)
+    const client = await fleet.client()
+    await client.injectUpgrade(await fleet.pack('', own('echo1')))
+    await until('all serve', async () => allAt(await client.status(), 'Echo', 1, 3), 90_000)
+    const contenders = Object.entries(sides).map(([name, side]) => ({
+      name,
+      side,
+      request: { ...echoAt(1), to: { peer: daemon.peer } },
+      pids: [side.process.pid!, ...processesOf(fleet, daemon, 'callee')]
+    }))
+    for (const [index, [load, shape]] of SERVICE_LOADS.entries()) {
+      const measured = await inTurns(contenders, shape, share(pace, SERVICE_LOADS.length - index))
+      const against = (of: typeof cpu) => atMost(1.4, compared(measured, 'service', 'createPeer', of))
+      found.rows.push(
+        { what: `CPU time of the caller, ${load}`, baseline: 'createPeer', ...against(callerCpu) },
+        { what: `CPU time of all processes, ${load}`, baseline: 'createPeer', ...against(cpu) }
+      )
+      found.figures.push(...figuresOf(load, measured))
+    }
+    return found
+  } finally {
+    await Promise.all(Object.values(sides).map((side) => side.end()))
     await fleet.close()
   }
 }
@@ -391,4 +433,14 @@ const arriving: Topic = async (pace) => {
   }
 }
 
-export const TOPICS: Record<string, Topic> = { echo, simulation, forms, chain, placement, upgrade, arriving, overload }
+export const TOPICS: Record<string, Topic> = {
+  echo,
+  service,
+  simulation,
+  forms,
+  chain,
+  placement,
+  upgrade,
+  arriving,
+  overload
+}
