@@ -60,7 +60,9 @@ describe('commands in the manual', () => {
       // This command runs Node itself, and not one of the project's scripts.
       if (first === 'node' && second!.startsWith('--')) continue
       if (!first!.startsWith('upstart')) {
-        assert(existsSync(join(ROOT, first === 'node' ? second! : first!)), `${page}: ${line}`)
+        // A page may work in a folder below the root. The test that follows that page checks how deep it is.
+        const script = (first === 'node' ? second! : first!).replace(/^(\.\.\/)+/, '')
+        assert(existsSync(join(ROOT, script)), `${page}: ${line}`)
         continue
       }
       const known = await optionsOf(line)
