@@ -16,6 +16,7 @@ import { keysInModules } from '../checks/secrets.ts'
 import { packageOf } from '../programs/file-trees.ts'
 import { generateWrapper, type PackedPrograms, type Programs, packPrograms } from '../programs/programs.ts'
 import { AS_PROGRAM, collectAssets } from './assets.ts'
+import { restoreClassNames } from './class-names.ts'
 import { checkEncoding } from './source-encoding.ts'
 
 /** `.ts` in a checkout, `.js` in an installed package. */
@@ -235,7 +236,11 @@ export async function buildFiles(
     const built = await bundled(directory, some, packages, own === 'copied', plugins)
     await checkEncoding(directory, built.metafile.inputs)
     Object.assign(outputs, built.metafile.outputs)
-    for (const file of built.outputFiles) contents.set(outputPath(directory, file.path), file.contents)
+    for (const file of built.outputFiles) {
+      const map = built.outputFiles.find(({ path }) => path === `${file.path}.map`)
+      const named = map === undefined ? file.contents : restoreClassNames(file.contents, map.contents)
+      contents.set(outputPath(directory, file.path), named)
+    }
   }
   const built = new Map(Object.entries(outputs).map(([path, output]) => [outputPath(directory, path), output]))
   const files = [...built].map(([path, output]) => describeOutput(path, output))

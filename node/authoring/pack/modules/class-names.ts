@@ -1,0 +1,29 @@
+/**
+ * Gives classes their own names back. Every version of a class has the same name, so esbuild numbers them, and stack traces and
+ * messages would say `Notes3`. Its option `keepNames` would also slow down the creation of every closure.
+ */
+import { SourceMap } from 'node:module'
+
+const TOP_LEVEL_CLASS = /^var ([\w$]+) = class( _[\w$]+)?( extends .*)? \{$/
+const NAME_COLUMN = 'var '.length
+
+/** Returns a built module in which the author's renamed classes set their `name`. The source map stays valid. */
+export function restoreClassNames(module: Uint8Array, sourceMap: Uint8Array): Uint8Array {
+  const decoder = new TextDecoder()
+  let map: SourceMap | undefined
+  const restore = (line: string, at: number): string => {
+    const [, variable, inner] = TOP_LEVEL_CLASS.exec(line) ?? []
+    if (variable === undefined) return line
+    if (inner === undefined && !/\d$/.test(variable)) return line
+    map ??= new SourceMap(JSON.parse(decoder.decode(sourceMap)))
+    const { originalSource, name = variable } = map.findEntry(at, NAME_COLUMN) as {
+      originalSource?: string
+      name?: string
+    }
+    if (originalSource?.includes('upstart-peer:') !== false) return line
+    if (inner === undefined && name === variable) return line
+    return `${line} static { Object.defineProperty(this, "name", { value: ${JSON.stringify(name)} }); }`
+  }
+  const lines = decoder.decode(module).split('\n').map(restore)
+  return map === undefined ? module : Buffer.from(lines.join('\n'))
+}
