@@ -83,6 +83,8 @@ interface Plan {
    * `like` versions use.
    */
   isNewForm: boolean
+  /** Whether the class has been rolled back. It may fail on this data, so it runs only for its own callers (SPEC C38). */
+  isUndone: boolean
 }
 
 /**
@@ -114,15 +116,23 @@ class Simulation {
     const below = await this.#findBelow()
     this.#below = below
     if (adaptersOf(below) !== undefined) return await this.#startAdapter(below)
-    const { Class, conversion, isNewForm } = this.#plan
+    const { Class, conversion, isNewForm, isUndone } = this.#plan
     const versions = [this.context.version, ...this.#plan.like()]
     const shared = versions.map((version) => below.of(version)).find((state) => state !== undefined)
     shared?.hold()
     if (isNewForm) this.#restoreConversion = shared?.correct?.(conversion, below)
     this.#state = shared ?? this.#createView(below, versions)
-    const context = exactContext(Class, contextWith(this.context, this.#state, noDirectory))
+    if (!isUndone) this.#construct()
+    else if (this.#view !== undefined && validatorOf(Class, Class.prototype) !== undefined)
+      this.#view.validate = (key, value) => validatorOf(Class, this.#construct())!(key, value)
+  }
+
+  #construct(): Methods {
+    const { Class } = this.#plan
+    const context = exactContext(Class, contextWith(this.context, this.#state!, noDirectory))
     this.#instance = new Class(context) as unknown as Methods
     if (this.#view !== undefined) this.#view.validate = validatorOf(Class, this.#instance)
+    return this.#instance
   }
 
   async #startAdapter(below: LinkState): Promise<void> {
@@ -220,7 +230,7 @@ class Simulation {
     if (simulation.#isAdapted) return simulation.#instance![method]!(...args)
     if (through !== undefined) return (simulation.context.delegate as Methods)[through]!(...args)
     const { kind, concurrent } = kindOf(simulation.#plan.Class.methods![method]!)
-    const instance = simulation.#instance!
+    const instance = simulation.#instance ?? simulation.#construct()
     if (kind === 'observer' || concurrent === true) return instance[method]!(...args)
     return simulation.#mutate(async () => await instance[method]!(...args))
   }
@@ -278,7 +288,8 @@ export function simulationOf({ Class: given, form, as, role, sameAs }: Simulatio
   const Class = authored(given)
   const like = () => [...(sameAs === undefined ? [] : [sameAs]), ...ownVersionsLike(given)]
   const isNewForm = role === 'future' && as === 'newer'
-  const plan: Plan = { Class, conversion: new Conversion(form, as), role, sameAs, like, isNewForm }
+  const isUndone = role === 'past' && as === 'newer'
+  const plan: Plan = { Class, conversion: new Conversion(form, as), role, sameAs, like, isNewForm, isUndone }
   const Derived = class extends Simulation {
     static [DERIVED] = true
     static [TAKES_ADAPTER] = true
