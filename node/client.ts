@@ -16,6 +16,7 @@ import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
 import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
+import { hasDeclined } from '../src/wait-kinds.ts'
 import { readBounded } from './base/files/bounded-file.ts'
 import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
 import { type Calls, createCalls } from './peer/calls/connections.ts'
@@ -267,6 +268,7 @@ class LightClient implements Client {
           .map(({ peer }) => peer),
       roster: (group, number) => this.#roster(group, number),
       absence: (className, version) => this.#absence(className, version),
+      isNonHost: (...asked) => this.#isNonHost(...asked),
       isRemoved: (className, version) => this.#isRemoved(className, version)
     })
   }
@@ -553,6 +555,17 @@ class LightClient implements Client {
     if (fork.length > 0) return undefined
     const known = log.flatMap(({ version: number, classes }) => classes.map((one) => ({ ...one, version: number })))
     return absence(className, version, known)
+  }
+
+  /** An older status may predate a change of labels, so the call then waits for the refresh that `#candidates` has begun. */
+  #isNonHost(className: string, version: number, id: string, begunAt: number): boolean {
+    const status = this.#status
+    if (status === undefined || this.#statusAt < begunAt - UNSERVED_STALE_MS) return false
+    const called = status.log.find((one) => one.version === version)?.classes.find(({ name }) => name === className)
+    const peer = status.peers.find((one) => one.peer === id)
+    if (called === undefined || peer === undefined) return false
+    const newest = status.log.findLast(({ classes }) => classes.some(({ object }) => object === called.object))!
+    return hasDeclined(peer, called.object, newest.version)
   }
 
   #candidates(className: string, version: number, to: NonNullable<CallTarget['to']>): Candidate[] {

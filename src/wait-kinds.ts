@@ -143,3 +143,16 @@ export const isUnmetNeed = (kind: string | undefined): boolean => kind === 'allo
 /** Whether the record of an object says that the schedule assigns its class only to other peers, so that its peer will never host it. */
 export const isPlacedElsewhere = (record: { version: number; why?: { kind: string } | undefined }): boolean =>
   record.version === 0 && propertiesOf(record.why).member === 'exempt'
+
+/**
+ * Whether a peer has declined an object, because of its labels or its configuration. A peer that has not yet heard of the object's
+ * newest version may still be chosen by that version.
+ */
+export function hasDeclined(
+  peer: { head: { version: number }; objects: Readonly<Record<string, Parameters<typeof isPlacedElsewhere>[0]>> },
+  object: string,
+  newest: number
+): boolean {
+  const record = peer.objects[object]
+  return peer.head.version >= newest && (record === undefined || isPlacedElsewhere(record))
+}

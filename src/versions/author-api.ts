@@ -102,7 +102,7 @@ export interface WaitOptions {
   timeoutMs: number
 }
 
-/** A member of this node's group. */
+/** A member of this node's group, or a host of a class. */
 export interface GroupMember {
   peer: string
   self: boolean
@@ -170,6 +170,11 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   readonly self: Declared<Self>
   /** Returns the members in the latest roster of this node's group, including this node. It is empty if there is no group or no roster. */
   members(): GroupMember[]
+  /**
+   * Returns the peers that are known to have installed a class, in the order of their ids. The class must be listed in `calls`. The
+   * list comes from gossip, so it may lag, and may be partial in a large fleet. It rejects on upstart-peer 0.10.0 and earlier.
+   */
+  hosts(className: string): Promise<GroupMember[]>
   /**
    * Calls an object on another node, at the version given in the class's `calls`. Until the upgrade is committed, only
    * observers can be called.

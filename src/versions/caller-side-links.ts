@@ -156,6 +156,7 @@ export class CallerSideLinks {
       peer,
       group: null,
       members: () => [],
+      hosts: async () => this.#refuse('it asked for the hosts of a class'),
       log,
       callDelegate: (link, method, args) => {
         const answer = this.#callDelegate(link, method, args)

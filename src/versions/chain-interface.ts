@@ -30,6 +30,8 @@ export interface ChainComponents {
   store: ChainStore
   outward(call: OutwardCall): Promise<Value>
   members(): GroupMember[]
+  /** Returns the peers that have installed a class. @default the members of the group, or this peer alone if there are none */
+  hosts?(className: string, version: number): Promise<GroupMember[]>
   log(message: string, fields: Record<string, Value>): void
   /** Reports that a simulation object is no longer served. If it has state, the quarantine has been recorded durably. */
   faulty(version: number, reason: string): void

@@ -6,7 +6,7 @@
 
 import { errorMessage } from '../error-codes.ts'
 import { CallError, notExecuted } from '../errors.ts'
-import type { CallTarget, Value } from './author-api.ts'
+import type { CallTarget, GroupMember, Value } from './author-api.ts'
 import { nestedPosition, positionAt, precedes } from './call-order.ts'
 import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution } from './execution.ts'
@@ -90,6 +90,7 @@ export class Chain {
       peer,
       group,
       members,
+      hosts: (link, className) => this.#listHosts(link, className),
       log,
       wait: (link, check, options) => this.#waiters.wait(link, check, options),
       callSelf: (link, method, args) => this.#callSelf(link, method, args),
@@ -236,6 +237,13 @@ export class Chain {
       this.#links = [...this.#links.slice(0, -1), ...added, current]
       for (const link of added.toReversed()) link.findRelease(this.#links)
     })
+  }
+
+  async #listHosts(link: Link, className: string): Promise<GroupMember[]> {
+    const version = findCalledVersion(link, className)
+    const { hosts, members, peer } = this.#components
+    if (hosts !== undefined) return await hosts(className, version)
+    return members().length > 0 ? members() : [{ peer, self: true, reachable: true }]
   }
 
   async #stopLink(link: Link, operation: Operation): Promise<void> {
@@ -637,11 +645,7 @@ export class Chain {
   }
 
   async #callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value> {
-    if (!Object.hasOwn(link.interface.calls, className)) {
-      throw new Error(
-        `${link.title} does not declare that it calls ${className}; add that class and its version to "static calls"`
-      )
-    }
+    const version = findCalledVersion(link, className)
     const frame = currentContext()
     // Data that the code has read must be durable before it is sent to another node. However, code that holds a lock cannot
     // wait for the commit.
@@ -657,7 +661,7 @@ export class Chain {
       operation?.callId === undefined ? this.#components.newCallId() : `${operation.callId}.${operation.outward}`
     const answer = this.#components.outward({
       class: className,
-      version: link.interface.calls[className]!,
+      version,
       method,
       args,
       to: target.to ?? 'any',
@@ -706,4 +710,11 @@ function abortable(answer: Promise<Value>, signal: AbortSignal): Promise<Value> 
     signal.addEventListener('abort', abort, { once: true })
     answer.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
   })
+}
+
+function findCalledVersion(link: Link, className: string): number {
+  if (Object.hasOwn(link.interface.calls, className)) return link.interface.calls[className]!
+  throw new Error(
+    `${link.title} does not declare that it calls ${className}; add that class and its version to "static calls"`
+  )
 }

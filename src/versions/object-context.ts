@@ -27,6 +27,7 @@ export interface LinkPorts<Link> {
   callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value>
   wait(link: Link, check: () => unknown, options: HostWaitOptions): Promise<unknown>
   members(): GroupMember[]
+  hosts(link: Link, className: string): Promise<GroupMember[]>
   log(message: string, fields: Record<string, Value>): void
 }
 
@@ -50,6 +51,7 @@ export function contextOf<Link extends ContextOwner>(
     waitFor: (check: () => unknown, options: HostWaitOptions) => ports.wait(link, check, options),
     self: calledObject((method, args) => ports.callSelf(link, method, args)),
     members: () => ports.members(),
+    hosts: (className: string) => ports.hosts(link, className),
     call: (className: string, method: string, args: Value[], target: CallTarget = {}) =>
       ports.callOutward(link, className, method, args, target),
     object: (className: string, target: CallTarget = {}) =>

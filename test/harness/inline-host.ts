@@ -161,6 +161,7 @@ class InlineObject implements ObjectProcess {
         return (await outward.call({ ...call, args, signal: gone.signal })).value
       },
       members: () => outward.members(),
+      hosts: async (className, version) => outward.hosts?.(className, version) ?? [],
       log: (message, fields) => outward.log(message, fields),
       faulty: (version, reason) => outward.faulty?.(version, reason),
       fatal: (error) => fatal(error)

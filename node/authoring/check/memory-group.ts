@@ -96,14 +96,21 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
   protected place(): void {
     const connect = (object: GroupObject): MemorySurroundings => {
       const around = this.surround(object)
-      const members = (): GroupMember[] =>
-        this.listMembers(object).map((one) => ({
-          peer: one.peer,
-          self: one === object.host,
-          reachable: this.reaches(object, one)
-        }))
+      const describe = (one: Peer): GroupMember => ({
+        peer: one.peer,
+        self: one === object.host,
+        reachable: this.reaches(object, one)
+      })
+      const members = (): GroupMember[] => this.listMembers(object).map(describe)
+      const hosts = async (className: string): Promise<GroupMember[]> =>
+        this.#listHosts(className)
+          .map(describe)
+          .sort((one, other) => (one.peer < other.peer ? -1 : 1))
       const outward = (call: OutwardCall): Promise<Value> => this.route(object, call)
-      return { ...around, outside: { peer: object.host.peer, group: this.name, members, outward, ...around.outside } }
+      return {
+        ...around,
+        outside: { peer: object.host.peer, group: this.name, members, hosts, outward, ...around.outside }
+      }
     }
     for (const peer of this.peers)
       for (const lineage of this.lineages)
@@ -125,6 +132,11 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
     const found = this.objects.find((one) => one.host === peer && one.lineage === lineage)
     if (found !== undefined) return found
     throw new CallError('Unavailable', `${peer.name} does not run ${className}; use a peer that its "hosts" selects`)
+  }
+
+  #listHosts(className: string): Peer[] {
+    const lineage = this.lineages.find(({ names }) => names.includes(className))
+    return this.peers.filter((peer) => lineage !== undefined && isHostedOn(lineage.hosts, peer))
   }
 
   /** Returns the roster as an object sees it. */

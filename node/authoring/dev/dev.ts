@@ -285,6 +285,7 @@ class Session {
     return {
       call: (call) => this.#at(call.class).call(call),
       members: () => [{ peer: PEER, self: true, reachable: true }],
+      hosts: (className) => (this.#running.has(className) ? [{ peer: PEER, self: true, reachable: true }] : []),
       log: (message, { stream: _, link: __, stack, ...fields }) => {
         if (INSPECTOR_MESSAGE.test(message)) return
         const named = Object.entries(fields).map(([field, value]) => `${field}=${String(value)}`)

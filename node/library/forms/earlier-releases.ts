@@ -1,6 +1,6 @@
 /**
- * A polyfill that bundles include for peers of earlier releases, whose contexts lack `object`, `metrics`, `draining` or
- * `waitFor`. On those peers the counters do nothing, the signal never fires, and a wait polls.
+ * A polyfill that bundles include for peers of earlier releases, whose contexts lack `object`, `metrics`, `draining`,
+ * `waitFor` or `hosts`. On those peers the counters do nothing, the signal never fires, a wait polls, and `hosts` rejects.
  */
 import type { CallTarget, ObjectContext, WaitOptions } from '../../../src/versions/author-api.ts'
 import { calledObject } from '../../../src/versions/called-object.ts'
@@ -28,7 +28,9 @@ export function completed<Context extends ObjectContext>(context: Context): Cont
       calledObject((method, args) => context.call(className, method, args, target)),
     metrics: { count: () => undefined },
     draining: new AbortController().signal,
-    waitFor: poll
+    waitFor: poll,
+    // An empty list would claim that no peer hosts the class.
+    hosts: () => Promise.reject(new Error('context.hosts needs a release after upstart-peer 0.10.0; update this peer'))
   }
   for (const [name, value] of Object.entries(added))
     if (!(name in context)) Object.defineProperty(context, name, { enumerable: true, value })

@@ -65,6 +65,7 @@ const NAMES = [
   'callId',
   'self',
   'members',
+  'hosts',
   'call',
   'object',
   'draining',

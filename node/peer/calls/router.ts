@@ -68,6 +68,11 @@ export interface RouterInit {
    * might exist.
    */
   absence?(className: string, version: number): string | undefined
+  /**
+   * Whether a peer is known not to host the class, and not to be installing it either. By default, every peer might host it.
+   * @param begunAt the `performance.now()` at which the call began
+   */
+  isNonHost?(className: string, version: number, peer: string, begunAt: number): boolean
   /** Whether the service of the class has been removed. By default, none has. */
   isRemoved?(className: string, version: number): boolean
 }
@@ -284,6 +289,16 @@ export class Router {
     throw new CallError('Unavailable', `${nameOf(call)}: ${absence}; not executed`, { retryAfterMs: ABSENT_RETRY_MS })
   }
 
+  /** Fails immediately if the only peer that may serve the call does not host the class (SPEC N13). @throws CallError */
+  #checkHost(attempts: Attempts, to: Target): void {
+    if (typeof to !== 'object' || !('peer' in to)) return
+    const { call, deadline } = attempts
+    if (this.#init.isNonHost?.(call.class, call.version, to.peer, deadline - call.timeoutMs) !== true) return
+    const named = typeof attempts.to === 'object' && 'peer' in attempts.to ? attempts.to.peer : to.peer
+    const text = `${nameOf(call)}: peer ${named} does not host this service; call a peer that does; not executed`
+    throw finalError(attempts, new CallError('Unavailable', text, { retryAfterMs: ABSENT_RETRY_MS }))
+  }
+
   #attempt(candidate: Candidate, call: Call): Promise<Encoded> {
     const { self, local, attempt, calls } = this.#init
     if (candidate.peer === self && local !== undefined) return callLocally(local, self, call)
@@ -303,7 +318,10 @@ export class Router {
     const found = (call.isFromGateway === true ? gatewayCandidates : candidates)(call.class, call.version, to)
     const key = typeof to === 'object' && 'group' in to ? to.key : undefined
     const rotation = this.#rotation++
-    if (!found.some((one) => isServing(one, call.version))) this.#checkPresence(attempts)
+    if (!found.some((one) => isServing(one, call.version))) {
+      this.#checkPresence(attempts)
+      this.#checkHost(attempts, to)
+    }
     if (found.length === 1) return found
     if (found.length === 0) {
       const what = typeof to === 'string' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`

@@ -27,9 +27,11 @@ import {
   absenceOf,
   candidates,
   entryOf,
+  isNonHost,
   isRemoved,
   isRepeatable,
   isServedElsewhere,
+  listHosts,
   mayHostForCaller,
   peersNamed,
   versionsOf
@@ -90,6 +92,7 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf }),
       members: () => core.members(),
+      hosts: (className, version) => listHosts(core, className, version, (peer) => below.network.reachable(peer)),
       watchMembers: (changed) => changes.watch(changed),
       // The fields are nested, so that hosted code cannot forge the daemon's log lines.
       log: (message, fields) => logs.objects[message === CHANGED_VALUE ? 'warn' : 'info']({ object, fields }, message),
@@ -354,6 +357,7 @@ function createRouter(
     roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
     absence: (className, version) => absenceOf(core, className, version),
+    isNonHost: (className, version, peer) => isNonHost(core, className, version, peer),
     isRemoved: (className, version) => isRemoved(core, className, version),
     idempotent: (className, version, method) => isRepeatable(core, className, version, method)
   })

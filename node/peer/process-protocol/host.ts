@@ -169,6 +169,8 @@ export interface Outward {
   /** Calls another object. The call's signal is aborted when the calling process exits. */
   call(call: Call & { to: Target; shippedBy?: number | undefined }): Promise<Encoded>
   members(): { peer: string; self: boolean; reachable: boolean }[]
+  /** Returns the peers that have installed a class. By default, no host is known. */
+  hosts?(className: string, version: number): ReturnType<Outward['members']>
   /**
    * Calls `changed` whenever `members()` may have changed, and returns a function that unsubscribes. Omitted if the members
    * never change.

@@ -231,6 +231,7 @@ export class ProcessHost implements ServerHost {
       },
       begun: ([ids]) => hosted.conversation.begun(ids),
       waiting: ([ids]) => hosted.conversation.waiting(ids),
+      hosts: ([className, version]) => outward.hosts?.(nameSchema.parse(className), versionSchema.parse(version)) ?? [],
       faulty: ([version, reason]) => outward.faulty?.(Number(version), mask(brief(reason))),
       counted: ([className, version, counts]) =>
         outward.counted?.(nameSchema.parse(className), versionSchema.parse(version), countsSchema.parse(counts)),

@@ -222,6 +222,7 @@ const passOn = ({ args, ...call }: OutwardCall): Promise<Value> => ask('outward'
 const outward: RuntimeOutward = {
   call: (call) => (callerSide === null ? passOn(call) : callerSide.call(call)),
   members: () => members,
+  hosts: (className, version) => conversation.request('hosts', className, version),
   log: (message, fields) => conversation.log(message, fields),
   counted: (...counted) => conversation.notify('counted', ...counted),
   faulty: (version, reason) => conversation.notify('faulty', version, reason),

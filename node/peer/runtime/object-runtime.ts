@@ -66,6 +66,8 @@ export const newCallId = (): string => process.getBuiltinModule('node:crypto').r
 export interface RuntimeOutward {
   call(call: OutwardCall): Promise<Value>
   members(): GroupMember[]
+  /** By default, no host is known. */
+  hosts?(className: string, version: number): Promise<GroupMember[]>
   log(message: string, fields: Record<string, Value>): void
   faulty(version: number, reason: string): void
   /** Reports the metrics that the object has counted since the last report. By default they are discarded. */
@@ -179,6 +181,7 @@ export class ObjectRuntime {
         store: state,
         outward: (call) => this.#outward.call(call),
         members: () => this.#outward.members(),
+        hosts: async (className, version) => (await this.#outward.hosts?.(className, version)) ?? [],
         log: (message, fields) => this.#outward.log(message, fields),
         faulty: (version, reason) => this.#outward.faulty(version, reason),
         threw: (what, error) => this.#outward.threw?.(what, error),

@@ -42,7 +42,17 @@ export interface MemorySurroundings {
   outside?: Partial<
     Pick<
       ChainComponents,
-      'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now' | 'after' | 'skipsWaits' | 'newCallId'
+      | 'peer'
+      | 'group'
+      | 'outward'
+      | 'members'
+      | 'hosts'
+      | 'log'
+      | 'checkAnswer'
+      | 'now'
+      | 'after'
+      | 'skipsWaits'
+      | 'newCallId'
     >
   >
   /** The directories for the code. @default code that accesses its directory fails with NeedsDirectory */

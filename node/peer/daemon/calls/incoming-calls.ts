@@ -191,6 +191,11 @@ export class IncomingCalls {
     const { peer, changes, post } = this.#init
     const { version, signal } = call
     const hosted = peer.objects.get(object)!
+    // The delay is short, because a caller without a target may soon learn of a peer that does host the class.
+    if (hosted.isElsewhere)
+      throw new CallError('Unavailable', `this peer does not host ${object} (${hosted.reason}); not executed`, {
+        retryAfterMs: 200
+      })
     const isReached = () => (hosted.record().highest >= version ? true : undefined)
     if (isReached() === undefined) {
       post({ type: 'wanted', object, version })

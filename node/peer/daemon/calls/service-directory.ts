@@ -3,7 +3,8 @@ import { Refusal } from '../../../../src/errors.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { hasLeft, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
-import type { CallTarget } from '../../../../src/versions/author-api.ts'
+import type { CallTarget, GroupMember } from '../../../../src/versions/author-api.ts'
+import { hasDeclined } from '../../../../src/wait-kinds.ts'
 import type { Candidate } from '../../calls/router.ts'
 import { absence, type KnownClass } from '../../calls/router.ts'
 
@@ -38,6 +39,33 @@ export function candidates(
     })
   }
   return found
+}
+
+/** Returns the known peers that have installed a class, in the order of their ids, so that all callers get the same list. */
+export function listHosts(
+  peer: PeerQueries,
+  className: string,
+  version: number,
+  reachable: (peer: string) => boolean
+): GroupMember[] {
+  const object = peer.resolve(className, version)?.object ?? peer.log.schema.lineageOf(className)
+  if (object === undefined) return []
+  const hasInstalled = (record: PeerRecord): boolean =>
+    ((record.peer === peer.id ? peer.versionVector : record.objects)[object]?.version ?? 0) > 0
+  return peer.view
+    .all()
+    .filter(({ record }) => hasInstalled(record) && !hasLeft(record) && !peer.statements.excludedAnywhere(record.peer))
+    .map(({ record }) => record.peer)
+    .sort()
+    .map((id) => ({ peer: id, self: id === peer.id, reachable: id === peer.id || reachable(id) }))
+}
+
+/** Whether the record of a peer shows that it neither hosts a class nor is going to. */
+export function isNonHost(peer: PeerQueries, className: string, version: number, id: string): boolean {
+  const found = versionsOf(peer, className, version)
+  const record = id === peer.id ? { head: peer.log.head, objects: peer.versionVector } : peer.view.get(id)
+  if (found === undefined || record === undefined) return false
+  return hasDeclined(record, found.object, found.versions.at(-1)!.version)
 }
 
 /** Returns the members that have a name. A reinstalled host keeps its name, so peers that are no longer members do not count. */

@@ -64,6 +64,27 @@ describe('upstart-peer/testing', () => {
   let group: TestGroup | undefined
   afterEach(() => group?.close())
 
+  it('context.hosts lists the peers whose labels select a class that the caller declares', async () => {
+    class Front {
+      static methods = { find: 'observer' } as const
+      static calls = { IntSet: 1 }
+      readonly context: ObjectContext
+      constructor(context: ObjectContext) {
+        this.context = context
+      }
+      find(className: string): Promise<unknown> {
+        return this.context.hosts(className)
+      }
+    }
+    group = await createTestGroup({
+      classes: { Front: { object: Front }, IntSet: { object: IntSet, hosts: { label: 'role=set' } } },
+      peers: [{}, { labels: { role: 'set' } }]
+    })
+    const front = group.peers[0]!.object('Front')
+    assert.deepEqual(await front.find('IntSet'), [{ peer: 'peer2', self: false, reachable: true }])
+    await assert.rejects(front.find('Other'), /static calls/)
+  })
+
   it('a class can skip version numbers, and a call of a missing version says what to write', async () => {
     const classes = (more: object) => ({ IntSet: { object: IntSet, version: 4, upgrades: [{ ...COLORS, ...more }] } })
     group = await createTestGroup({ classes: classes({ version: 6 }) })

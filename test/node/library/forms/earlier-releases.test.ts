@@ -13,6 +13,9 @@ describe('V20 the context on a peer of an earlier release', () => {
     }
   }
 
+  it('rejects the question for the hosts of a class, instead of claiming that there are none', () =>
+    assert.rejects(completed({} as any).hosts('Index'), /update this peer/))
+
   it('polls, and ends a wait after a second, since no drain is announced', async () => {
     mock.timers.enable({ apis: ['setTimeout'] })
     const context = completed({} as any)

@@ -5,6 +5,7 @@ import type { Calls } from '../../../../node/peer/calls/connections.ts'
 import { absence, type Candidate, memberOf, Router, type RouterInit } from '../../../../node/peer/calls/router.ts'
 import { CallError, type CallErrorName } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
+import { hasDeclined } from '../../../../src/wait-kinds.ts'
 
 const REQUEST: CallRequest = { class: 'Kv', version: 2, method: 'get', args: ['x'], timeoutMs: 2_000 }
 
@@ -54,6 +55,20 @@ describe('calls: router', () => {
     assert.equal(new Set(ids).size, 2, 'another call has another id')
     assert.deepEqual(router.counts(), [{ class: 'Kv', version: 2, method: 'get', outcome: 'ok', count: 2 }])
     assert.equal(router.refusals(), asked.filter((one) => one !== 'c').length)
+  })
+
+  it('N13: a call to a peer that has declined the class fails at once, and one to an installing peer is retried', async () => {
+    const attempts = async (objects: Parameters<typeof hasDeclined>[0]['objects'], head = 2): Promise<number> => {
+      const answer: Answer = (message, attempt) => (attempt < 2 ? fail('Unavailable', 1)(message, 1) : 'value')
+      const isNonHost = (): boolean => hasDeclined({ head: { version: head }, objects }, 'Kv', 2)
+      const { router, asked, candidates } = scripted({ a: answer }, { isNonHost })
+      candidates[0]!.serving = false
+      await router.call({ ...REQUEST, to: { peer: 'a' } }).catch((error) => assert.equal(error.executed, 'no'))
+      return asked.length
+    }
+    const waiting = (kind: string) => ({ Kv: { version: 0, why: { kind } } })
+    assert.deepEqual([await attempts(waiting('where')), await attempts({})], [0, 0])
+    assert.deepEqual([await attempts(waiting('bundle')), await attempts(waiting('where'), 1)], [2, 2])
   })
 
   it('N13: if all replicas are Unavailable, the call is retried until its deadline', async () => {
