@@ -140,13 +140,27 @@ export type Declared<Class> = 0 extends 1 & Class
 /**
  * The previous version of a class as the base class of the next one, as in `extends (Former as Extendable<typeof Former>)`. The
  * subclass can then leave methods out of `static methods`, which TypeScript does not otherwise allow.
+ *
+ * To give a method other types, list every method that the subclass redefines, as in `Extendable<typeof Former, 'get' | 'put'>`,
+ * and write them without `override`.
  */
-export type Extendable<Class extends new (...args: any[]) => object> = Omit<
-  Class,
-  'methods' | 'servesOldClients' | 'prototype'
-> & {
+export type Extendable<
+  Class extends new (
+    ...args: any[]
+  ) => object,
+  Redefined extends keyof InstanceType<Class> = never
+> = Omit<Class, 'methods' | 'servesOldClients' | 'prototype'> & {
   methods: object
-  new (...args: ConstructorParameters<Class>): InstanceType<Class>
+  new (
+    ...args: ConstructorParameters<Class>
+  ): [Redefined] extends [never] ? InstanceType<Class> : Without<InstanceType<Class>, Redefined>
+}
+
+/** An object without some of its methods, which its `context.self` lacks too. */
+type Without<Instance, Names extends PropertyKey> = {
+  [Name in keyof Instance as Exclude<Name, Names>]: Instance[Name] extends { self: infer Self; state: unknown }
+    ? Omit<Instance[Name], 'self'> & { readonly self: 0 extends 1 & Self ? any : Omit<Self, Names> }
+    : Instance[Name]
 }
 
 /**

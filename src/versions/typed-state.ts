@@ -45,6 +45,22 @@ export type Unchanged<Entries> = {
   [Prefix in keyof Entries]-?: (value: Required<Entries[Prefix]>) => Required<Entries[Prefix]>
 }
 
+/** Attaches the prefixes that have a rule to a form without type arguments, at compile time. */
+export interface WithRules<Prefix> {
+  readonly ruledPrefixes?: { named: Prefix } | object
+}
+
+type RuledPrefixes<Self> = Self extends { form: { readonly ruledPrefixes?: infer Carried } }
+  ? Extract<Carried, { named: unknown }>['named']
+  : never
+
+/** Like `Unchanged`, except that a prefix for which the class's form has a rule is compatible with every type. */
+type UnchangedOrRuled<Self, Entries> = {
+  [Prefix in keyof Entries]-?: Prefix extends `${RuledPrefixes<Self> & string}${string}`
+    ? never
+    : Unchanged<Entries>[Prefix]
+}
+
 /** Whether the class has a form that produces these entries. */
 export type HasFormFor<Self, Entries> = Self extends { form: infer Form }
   ? Unchanged<EntriesIn<Form>> extends Unchanged<Entries>
@@ -61,7 +77,7 @@ export type DeclaredStore<Self, Entries, Untyped> = unknown extends Entries
   : OverridableStore &
       TypedStore<Entries> &
       WithEntries<Entries> & {
-        readonly changedWithoutForm?: HasFormFor<Self, Entries> extends true ? never : Unchanged<Entries>
+        readonly changedWithoutForm?: HasFormFor<Self, Entries> extends true ? never : UnchangedOrRuled<Self, Entries>
       }
 
 /** The empty mapped type forces the compiler to compare two contexts field by field. Otherwise it would miss a new optional field. */

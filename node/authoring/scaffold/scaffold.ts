@@ -281,7 +281,7 @@ export const formerImports = (code: string): string =>
   `import type { Extendable } from 'upstart-peer'\nimport Former from '${code}'`
 export const FORMER_BASE = '(Former as Extendable<typeof Former>)'
 export const INHERITS =
-  'Inherits every method of the previous version. Override the methods that change, and add, rename or remove methods in `static methods`.'
+  'Inherits every method of the previous version. Override the methods that change, and add, rename or remove methods in `static methods`. To change the types of a method, see "Typed state" in docs/tasks/classes.md.'
 export const SERVES_OLD_CLIENTS = `  /** Existing clients run this class, and so get its bug fixes, unless it changes the data or a signature. */
   static servesOldClients = true`
 /** The clients of earlier versions run the new code, so the check refuses a change of behaviour that is not declared. */

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { MAX_KEY_LENGTH } from '../../../src/versions/state-store.ts'
-import type { WithEntries } from '../../../src/versions/typed-state.ts'
+import type { WithEntries, WithRules } from '../../../src/versions/typed-state.ts'
 import { checkedConversion, published } from '../conversions/author-functions.ts'
 import { checkUnreserved, RESERVED } from './side-rows.ts'
 import type { EntriesOf, TypedEntryForms } from './typed-form.ts'
@@ -62,8 +62,8 @@ export const DERIVED = Symbol.for('upstart-peer/forms/derived')
 export const formNumberOf = ({ form }: StatefulClass): number => (isStateForm(form) ? form.number : 1)
 
 /** The arguments of `nextForm` that follow the class. */
-export type FormArguments<Older, Newer> = unknown extends Newer
-  ? [entries?: EntryForms, options?: FormOptions]
+export type FormArguments<Older, Newer, Prefix extends string = string> = unknown extends Newer
+  ? [entries?: EntryForms & { readonly [Ruled in Prefix]?: EntryForm }, options?: FormOptions]
   : [entries: TypedEntryForms<Older, Newer>, options?: FormOptions]
 
 /**
@@ -74,11 +74,15 @@ export type FormArguments<Older, Newer> = unknown extends Newer
  * @param entries a rule for each key prefix. The prefix '' matches all keys. Entries that match no prefix stay unchanged.
  * @throws Refusal Malformed if a key could match two prefixes
  */
-export function nextForm<Former extends StatefulClass = StatefulClass, Entries = unknown>(
+export function nextForm<
+  Former extends StatefulClass = StatefulClass,
+  Entries = unknown,
+  Prefix extends string = never
+>(
   former: Former,
-  ...rules: NoInfer<FormArguments<EntriesOf<Former>, Entries>>
-): StateForm & WithEntries<NoInfer<Entries>> {
-  const [entries = {}, { through = {} } = {}] = rules as FormArguments<unknown, unknown>
+  ...rules: FormArguments<NoInfer<EntriesOf<Former>>, NoInfer<Entries>, Prefix>
+): StateForm & WithEntries<NoInfer<Entries>> & WithRules<NoInfer<Prefix>> {
+  const [entries = {}, { through = {} } = {}] = rules as [EntryForms?, FormOptions?]
   if (typeof former !== 'function')
     throw new Refusal('Malformed', 'nextForm: the first argument must be the class of the previous version', {
       fix: 'check that the class is imported correctly'

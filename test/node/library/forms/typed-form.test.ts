@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { nextForm } from '../../../../node/library/forms/index.ts'
-import type { ObjectContext } from '../../../../src/index.ts'
+import type { Extendable, ObjectContext } from '../../../../src/index.ts'
 
 type First = { 'order/': { euros: number }; 'sum/': number }
 type Second = { 'order/': { cents: number }; 'total/': number }
@@ -55,6 +55,28 @@ export class Noted extends Cents {
 
 export class Untyped extends Cents {
   static override form = nextForm(Cents, { 'order/': { from: (order) => order, to: (order) => order } })
+}
+
+type InCents = { 'order/': { cents: number }; 'sum/': number }
+
+/** This is how `init` writes a class, without type arguments for its form. */
+export class Generated extends (Till as Extendable<typeof Till>) {
+  static form = nextForm(Till, { 'order/': { from: (order) => order, to: (order) => order } })
+  declare readonly context: ObjectContext<typeof Generated, InCents>
+}
+
+export class WithoutRule extends (Till as Extendable<typeof Till>) {
+  static form = nextForm(Till, {})
+  // @ts-expect-error The form has no rule for the changed prefix.
+  declare readonly context: ObjectContext<typeof WithoutRule, InCents>
+}
+
+export class Redefined extends (Till as Extendable<typeof Till, 'prices'>) {
+  static form = nextForm(Till, { 'order/': { from: (order) => order, to: (order) => order } })
+  declare readonly context: ObjectContext<typeof Redefined, InCents>
+  prices(): { cents: number }[] {
+    return [...this.context.state.entries({ prefix: 'order/' })].map(([, order]) => order)
+  }
 }
 
 export class NewPrefix extends Till {
