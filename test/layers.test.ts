@@ -32,6 +32,7 @@ const LAYERS = {
     'node/base/encoding',
     'node/base/sqlite',
     'node/base/http',
+    'node/base/types',
     'node/library/conversions',
     'node/library/program',
     'node/library/replicated',

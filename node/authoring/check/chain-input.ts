@@ -7,6 +7,8 @@ import type { Signature } from '../../../src/spec/invisibility/value-types.ts'
 import type { CallExamples } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { signaturesIn } from '../../base/types/method-types.ts'
+import { typesFile } from '../../base/types/types-file.ts'
 import { unpackBundle } from '../../peer/bundles/archive.ts'
 import type { Hashed } from '../../peer/bundles/rollback.ts'
 import { readRollback } from '../../peer/bundles/rollback-code.ts'
@@ -14,8 +16,7 @@ import { hasBundle } from '../../peer/bundles/upgrade-file.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
 import { isInternal } from '../pack/rollback/former-code.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
-import { methodsForClients, typesFile } from '../types/client-plan.ts'
-import { signaturesIn } from '../types/method-types.ts'
+import { methodsForClients } from '../types/client-plan.ts'
 
 /** An upgrade that has been packed but not yet written to a file. */
 export interface ChainInput {

@@ -1,9 +1,13 @@
 /** Builds the classes of an upgrade for `upstart dev`. The source maps point to the author's original files. */
+
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { signaturesIn } from '../../base/types/method-types.ts'
+import { typesFile } from '../../base/types/types-file.ts'
+import type { Signatures } from '../../peer/gateway/calls.ts'
 import type { LinkPlan } from '../../peer/process-protocol/host.ts'
 import {
   findUpgrade,
@@ -18,7 +22,8 @@ import { type BuiltUpgrade, buildUpgrade } from '../pack/modules/built-upgrade.t
 import { linkedObjectText, withExactValues } from '../pack/modules/derived.ts'
 import { readParents } from '../pack/parent-files.ts'
 import { refuseServersInDev } from '../pack/programs/server-checks.ts'
-import { type ClassInForce, classesInForce } from '../pack/rollback/former-code.ts'
+import { type ClassInForce, classesInForce, readFormerText } from '../pack/rollback/former-code.ts'
+import { bundledTypes } from '../types/bundled-types.ts'
 import { olderLinks, replicatedPastText, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {
@@ -31,6 +36,8 @@ export interface BuiltClass {
    * class still runs if an earlier link fails to start.
    */
   required: number
+  /** The declared types of each link, by version. */
+  signatures: ReadonlyMap<number, Signatures>
 }
 
 export interface BuiltClasses {
@@ -66,7 +73,10 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
     return { ...one, past: derived }
   })
   const built = await buildFiles(directory, modulesOf(classes), 'copied', programs, { texts })
-  return { classes, declared: await readDeclarations(classes, built), modules: built.modules }
+  const declared = await readDeclarations(classes, built)
+  const interfaceOf = (module: string) => (programs[module] === undefined ? declared.get(module)?.interface : undefined)
+  const { files } = bundledTypes(directory, classes, interfaceOf)
+  return { classes, declared, modules: new Map([...files, ...built.modules]) }
 }
 
 /**
@@ -106,7 +116,16 @@ export async function buildClasses(source: string, work: string, paths: readonly
     const older = past === undefined || former === undefined ? [] : await olderLinks(former, parents, work)
     const isWritten = past !== undefined && definition.classes[at]!.past?.startsWith('./') === true
     const links = [...older, ...(past === undefined ? [] : [past]), current]
-    classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1 })
+    const signatures = new Map<number, Signatures>()
+    for (const { version, className } of links) {
+      const file = typesFile(className)
+      const entry = parents.find(({ content }) => content.version === version)
+      const text = entry === undefined ? undefined : await readFormerText(entry, paths, file)
+      // Without its upgrade file, an earlier version is assumed to have the present types.
+      const own = new TextDecoder().decode(modules.get(file))
+      signatures.set(version, signaturesIn(text ?? own, className))
+    }
+    classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1, signatures })
   }
   const isOwn = (path: string): boolean => existsSync(path) && !path.includes('/node_modules/')
   return { classes, sources: [...new Set(read.map((file) => dirname(file)))].filter(isOwn), hash: basename(built) }

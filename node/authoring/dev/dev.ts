@@ -257,7 +257,8 @@ class Session {
       const found = running.interfaceOf(of)
       return found && asCalled(found)
     }
-    addCalls(app, { class: running.name, version, place }, { call, interfaceOf }, this.#budget)
+    const signaturesOf = (_: string, of: number) => running.signaturesOf(of)
+    addCalls(app, { class: running.name, version, place }, { call, interfaceOf, signaturesOf }, this.#budget)
     await app.ready()
     await openPort(app.server, place, 'gateway')
     this.#servers.push(app.server)

@@ -2,6 +2,7 @@
  * Runs one class for `upstart dev`, in a process that a debugger can attach to. If new code fails to start, the
  * previous code is started again on the same state. If the process exits by itself, it is restarted after one second.
  */
+
 import { chmodSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -9,6 +10,7 @@ import { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { Trial } from '../../peer/attempts/trial.ts'
+import type { Signatures } from '../../peer/gateway/calls.ts'
 import type { HostCall, LinkPlan, ObjectProcess, Outward } from '../../peer/process-protocol/host.ts'
 import { ProcessHost } from '../../peer/processes/process-host.ts'
 import type { BuiltClass } from './built-classes.ts'
@@ -75,6 +77,10 @@ export class RunningClass {
 
   interfaceOf(version: number): Interface | undefined {
     return this.#links.find((link) => link.version === version)?.interface
+  }
+
+  signaturesOf(version: number): Signatures {
+    return this.#built.signatures.get(version) ?? {}
   }
 
   /** Calls the object. During a reload, the call waits for the new process. */

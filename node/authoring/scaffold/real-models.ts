@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import type { Found } from '../types/source-module.ts'
+import type { Found } from '../../base/types/source-module.ts'
 import { fileNameOf, firstVersion } from './scaffold.ts'
 
 /** Removes whitespace, quotes, commas and semicolons, which a formatter may have changed. */
@@ -20,7 +20,7 @@ export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Pr
   const file = resolve(directory, 'models.ts')
   if (!existsSync(file)) return false
   // Imported lazily, because most commands do not need the parser.
-  const { SourceModule, isClass } = await import('../types/source-module.ts')
+  const { SourceModule, isClass } = await import('../../base/types/source-module.ts')
   const model = SourceModule.open(file).findExport(name)
   if (model === 'unknown' || 'package' in model) return model !== 'unknown'
   const written = firstVersion([name])

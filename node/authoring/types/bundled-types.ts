@@ -1,9 +1,11 @@
 /** Generates the type declarations of the classes for a bundle, and reports missing type annotations (SPEC U20). */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
-import { methodsForClients, typesFile } from './client-plan.ts'
+import { typesFile } from '../../base/types/types-file.ts'
+import { methodsForClients } from './client-plan.ts'
 import { extractDeclarations } from './declarations.ts'
 
 export interface BundledTypes {

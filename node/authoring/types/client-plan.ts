@@ -40,9 +40,6 @@ export function methodsForClients({ methods }: Interface, access: Access | null 
   )
 }
 
-/** Returns the path in a bundle of the type declarations for a class. */
-export const typesFile = (className: string): string => `${className}.d.ts`
-
 /** The marker in the first comment of every generated client. */
 export const WRITTEN_BY = 'Written by "upstart init --client".'
 

@@ -5,10 +5,10 @@
  */
 import type { Node } from '@babel/types'
 import { UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
+import { type Extension, type Scope, TypeReader } from '../../base/types/method-types.ts'
+import { type Found, SourceModule } from '../../base/types/source-module.ts'
 import type { ClientMethod, ClientPlan } from './client-plan.ts'
 import { childrenOf, referenced } from './declarations.ts'
-import { type Extension, type Scope, TypeReader } from './method-types.ts'
-import { type Found, SourceModule } from './source-module.ts'
 
 /** A type that could not be read completely, with whatever is known about it. */
 interface Opaque {

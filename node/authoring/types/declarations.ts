@@ -3,7 +3,7 @@
  * the file to the bundle, and `upstart init --client` reads it from there.
  */
 import type { ClassMethod, Expression, Node, TSDeclareMethod, TSMethodSignature } from '@babel/types'
-import { type Found, isClass, type Missing, SourceModule } from './source-module.ts'
+import { type Found, isClass, type Missing, SourceModule } from '../../base/types/source-module.ts'
 
 export interface DeclaredTypes {
   /** The TypeScript source of the declarations. */

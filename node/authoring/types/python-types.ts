@@ -1,7 +1,7 @@
 /** Translates the TypeScript types of a class into Python type hints (SPEC U21). A type that Python cannot express becomes `Any`. */
 import type { Node, TSTypeElement } from '@babel/types'
+import type { SourceModule } from '../../base/types/source-module.ts'
 import { KEYWORDS, type PythonNames } from './python-names.ts'
-import type { SourceModule } from './source-module.ts'
 
 const PLAIN: Readonly<Record<string, string>> = {
   TSStringKeyword: 'str',

@@ -7,7 +7,7 @@ import { createRequire } from 'node:module'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { withProcesses, withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { classifyExit } from '../../base/os/exit.ts'
-import { ENTRY_FILES, PACKAGE_ROOT } from './own-package.ts'
+import { ENTRY_FILES, PACKAGE_ROOT } from '../../base/types/own-package.ts'
 
 export interface TypeReport {
   /** The errors, in the format `v2/seats.ts:12: Property 'hold' does not exist`. */

@@ -2,6 +2,7 @@
  * Implements `upstart init --client`, which generates client modules for external programs that call the fleet
  * through a gateway.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,7 +15,6 @@ import {
   type ClientPlan,
   gatewayCommand,
   methodsForClients,
-  typesFile,
   WRITTEN_BY,
   words
 } from '../../authoring/types/client-plan.ts'
@@ -23,6 +23,7 @@ import { pythonModuleName } from '../../authoring/types/python-names.ts'
 import { typescriptClient } from '../../authoring/types/typescript-client.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { unwritable } from '../../base/os/system-errors.ts'
+import { typesFile } from '../../base/types/types-file.ts'
 import { type Answer, noteLines } from '../command-output.ts'
 import { type HistoryOptions, historyOfFleet, type InitRun } from './init-history.ts'
 

@@ -2,6 +2,7 @@
  * Makes the code of earlier versions available to the sources of the next version. The author's original sources
  * are used if they exist and have the code that the fleet runs. Otherwise the code is extracted from the upgrade file and written next to the new sources.
  */
+
 import { existsSync } from 'node:fs'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
@@ -34,9 +35,9 @@ import {
 import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
 import { FILES } from '../../authoring/scaffold/service-copy.ts'
 import type { Hop, UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
-import { typesFile } from '../../authoring/types/client-plan.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { unwritable } from '../../base/os/system-errors.ts'
+import { typesFile } from '../../base/types/types-file.ts'
 import { unpackBundle } from '../../peer/bundles/archive.ts'
 import { readRollback } from '../../peer/bundles/rollback-code.ts'
 import { ROOT_MARK } from '../../peer/process-protocol/root-mark.ts'

@@ -3,13 +3,13 @@ import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import {
   type Field,
-  isRecord,
   misfitOf,
   type Signature,
   UNKNOWN,
   type ValueType
 } from '../../../src/spec/invisibility/value-types.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { revive } from '../../base/types/json-notation.ts'
 import { fromJson } from '../../library/program/json-values.ts'
 
 /** Matches commit hashes such as 25921e05, which JSON would parse as a number. A plain exponent such as 1e3 does not match. */
@@ -56,46 +56,8 @@ export interface CallArguments {
 /** An implementation may leave out a parameter that it does not use, and scripts still pass it. */
 const UNDECLARED: Field = { name: 'argument', type: UNKNOWN, isOptional: true }
 
-const ISO_DATE = /^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d)?)?$/
-
 const alternativesOf = (type: ValueType): readonly ValueType[] =>
   type.kind === 'union' ? type.of.flatMap(alternativesOf) : [type]
-
-/** Restores the dates, bytes and bigints in a JSON value, from the notation in which `call` prints them. */
-function revive(value: Value, type: ValueType): Value {
-  if (misfitOf(value, type) === undefined) return value
-  switch (type.kind) {
-    case 'bigint':
-      return Number.isSafeInteger(value) || (typeof value === 'string' && /^-?\d+$/.test(value))
-        ? BigInt(value as number | string)
-        : value
-    case 'date':
-      return typeof value === 'string' && ISO_DATE.test(value) && !Number.isNaN(Date.parse(value))
-        ? new Date(value)
-        : value
-    case 'bytes':
-      return isRecord(value) && typeof value['base64'] === 'string' ? (reviveBytes(value['base64']) ?? value) : value
-    case 'list':
-      return Array.isArray(value) ? value.map((item) => revive(item, type.of)) : value
-    case 'tuple':
-      return Array.isArray(value) ? value.map((item, at) => revive(item, type.items[at]?.type ?? UNKNOWN)) : value
-    case 'object': {
-      if (!isRecord(value)) return value
-      const typeOf = (name: string) => type.fields.find((one) => one.name === name)?.type ?? type.others ?? UNKNOWN
-      return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, revive(one as Value, typeOf(name))]))
-    }
-    case 'union':
-      return type.of.map((one) => revive(value, one)).find((one) => misfitOf(one, type) === undefined) ?? value
-    default:
-      return value
-  }
-}
-
-/** The decoder skips characters that are not base64, so the result is encoded again and compared. */
-function reviveBytes(base64: string): Uint8Array | undefined {
-  const bytes = Buffer.from(base64, 'base64')
-  return bytes.toString('base64') === base64 ? new Uint8Array(bytes) : undefined
-}
 
 /** Reads a word as JSON if the parameter accepts the result, and otherwise as a string. @throws Refusal if it accepts neither */
 function readArgument(word: string, { name, type }: Field, { title }: DeclaredMethod): Value {

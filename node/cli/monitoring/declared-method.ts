@@ -2,8 +2,8 @@
 
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
-import { typesFile } from '../../authoring/types/client-plan.ts'
-import { signaturesIn } from '../../authoring/types/method-types.ts'
+import { signaturesIn } from '../../base/types/method-types.ts'
+import { typesFile } from '../../base/types/types-file.ts'
 import { readBundledFile } from '../../peer/bundles/remote-upgrade.ts'
 import type { Status } from '../../peer/status/report/status.ts'
 import type { Connection } from '../connection.ts'

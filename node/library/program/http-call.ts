@@ -10,6 +10,9 @@ import { decodeBody, endOfString, fromJson, resultToJson } from './json-values.t
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
 const CBOR = 'application/cbor'
 
+export const hasCborBody = (headers: IncomingHttpHeaders): boolean =>
+  headers['content-type']?.toLowerCase().startsWith(CBOR) === true
+
 /**
  * The CBOR codec, which the gateway passes in. Importing it here would greatly increase the size of every bundle that contains
  * a program.
@@ -40,16 +43,22 @@ export interface HttpCall {
   signal: AbortSignal
 }
 
-/** Performs the call. @returns the encoded result and its content type @throws CallError, HttpError */
+/**
+ * Performs the call, and returns the encoded result and its content type.
+ * @param revive restores the arguments that JSON cannot represent
+ * @throws CallError, HttpError
+ */
 export async function performCall(
   called: Pick<CallRequest, 'class' | 'version' | 'method'>,
   call: (request: CallRequest) => Promise<Value>,
   { headers, body, signal }: HttpCall,
-  cbor?: Codec
+  cbor?: Codec,
+  revive?: (args: Value[]) => Value[]
 ): Promise<{ type: string; body: string | Uint8Array }> {
   let request: CallRequest
   try {
     request = { ...called, ...parseTarget(headers), args: parseArguments(headers, body, cbor), signal }
+    if (revive !== undefined) request.args = revive(request.args)
   } catch (error) {
     throw error instanceof Refusal ? refusedRequest(error) : error
   }
@@ -168,7 +177,7 @@ function checkBrackets(text: string): void {
 function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {
   if (body.length === 0) return []
   let args: unknown
-  if (cbor !== undefined && headers['content-type']?.toLowerCase().startsWith(CBOR) === true) args = cbor.decode(body)
+  if (cbor !== undefined && hasCborBody(headers)) args = cbor.decode(body)
   else {
     const text = decodeBody(body, headers['content-type'])
     // Each level takes two characters, so short bodies need no check.

@@ -1,15 +1,18 @@
 /** The routes of a `--gateway` listener: method calls to one version of a class, and their OpenAPI description. */
 import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
+import { type Signature, UNKNOWN } from '../../../src/spec/invisibility/value-types.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
-import type { Value } from '../../../src/versions/author-api.ts'
+import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { decodeForeign } from '../../base/encoding/cbor.ts'
 import { encodeValue } from '../../base/encoding/value-codec.ts'
 import { HttpError } from '../../base/http/problem.ts'
+import { mayContainBytes, reviveArguments, schemaOf } from '../../base/types/json-notation.ts'
 import {
   CALL_HEADERS,
   disconnectSignal,
+  hasCborBody,
   MAX_BODY_BYTES,
   performCall,
   readBody
@@ -20,12 +23,17 @@ import { route } from '../listeners/base-server.ts'
 import type { MemoryBudget } from './memory-budget.ts'
 import type { Route, SettledRoute } from './passthrough.ts'
 
+/** The declared types of a version's methods, by name. */
+export type Signatures = Readonly<Record<string, Signature>>
+
 /** The peer that a gateway calls through. */
 export interface CallingPeer {
   call(request: RoutedRequest): Promise<Value>
   /** Like `call`, but keeps a call without a target with this peer's data (SPEC N29). @default `call` */
   callFromGateway?: Router['callFromGateway']
   interfaceOf(className: string, version: number): Interface | undefined
+  /** Returns undefined while the types are not available on this peer. @default no method has declared types */
+  signaturesOf?(className: string, version: number): Promise<Signatures | undefined> | Signatures | undefined
   /** It is needed only by listeners without a version. */
   firstVersionOf?: FirstVersion
   readonly id: string
@@ -42,15 +50,16 @@ const WARNING_HEADER = 'upstart-warning'
 export function addCalls(
   app: FastifyInstance,
   pinned: Pinned,
-  { call, callFromGateway = call, interfaceOf }: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf'>,
+  peer: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf' | 'signaturesOf'>,
   budget: MemoryBudget
 ): void {
+  const { call, callFromGateway = call, interfaceOf, signaturesOf = (): Signatures => ({}) } = peer
   const className = pinned.class
   app.addHook('onRequest', async (_, reply) => void reply.header('cache-control', 'no-store'))
-  route(app, 'GET', '/openapi.json', () => {
+  route(app, 'GET', '/openapi.json', async () => {
     const { version } = pinned
     const known = interfaceOf(className, version)
-    if (known !== undefined) return openApi(className, version, known)
+    if (known !== undefined) return openApi(className, version, known, (await signaturesOf(className, version)) ?? {})
     const detail = `this peer has not received version ${version} of ${className} yet; try again later`
     throw new HttpError({ status: 503, title: 'Unavailable', detail, retryAfterMs: 1000 })
   })
@@ -70,11 +79,13 @@ export function addCalls(
       if (warning !== undefined) reply.header(WARNING_HEADER, warning)
     }
     const called = { class: className, version: pinned.version, method }
+    const signatures = hasCborBody(headers) ? {} : await signaturesOf(className, called.version)
     const answer = await performCall(
       called,
       (request) => callFromGateway(request, onAttempt),
       { headers, body, signal },
-      CBOR
+      CBOR,
+      (args) => decodeArguments(called, args, signatures)
     )
     setUsedBytes(body.length + answer.body.length)
     reply.type(answer.type)
@@ -88,8 +99,31 @@ export function addCalls(
 
 const CBOR = { decode: decodeForeign, encode: encodeValue }
 
-/** Builds the OpenAPI document. Arguments and results are untyped, because a class interface does not record their types. */
-function openApi(className: string, version: number, { methods }: Interface): Record<string, unknown> {
+/** Decodes the arguments of a call by their declared types (SPEC N34). @throws Refusal Malformed, HttpError */
+function decodeArguments(
+  { class: className, version, method }: Pick<CallRequest, 'class' | 'version' | 'method'>,
+  args: Value[],
+  signatures: Signatures | undefined
+): Value[] {
+  if (signatures !== undefined)
+    return Object.hasOwn(signatures, method) ? reviveArguments(args, signatures[method]!) : args
+  if (!mayContainBytes(args)) return args
+  const detail = `this peer needs the bundle of version ${version} of ${className} to decode {"base64": …}, and does not have it yet; try again later, or send CBOR`
+  throw new HttpError({ status: 503, title: 'Unavailable', detail, retryAfterMs: 1000, executed: 'no' })
+}
+
+function describeArguments(signature: Signature | undefined): Readonly<Record<string, unknown>> {
+  const { parameters = [], rest } = signature ?? {}
+  return { ...schemaOf({ kind: 'tuple', items: parameters }), ...(rest && { items: schemaOf(rest.type) }) }
+}
+
+function openApi(
+  className: string,
+  version: number,
+  { methods }: Interface,
+  signatures: Signatures
+): Record<string, unknown> {
+  const declared = new Map(Object.entries(signatures))
   const parameters = Object.entries(CALL_HEADERS).map(([name, description]) => ({
     name,
     in: 'header',
@@ -106,7 +140,7 @@ function openApi(className: string, version: number, { methods }: Interface): Re
     parameters,
     requestBody: {
       description: 'Array of the arguments.',
-      content: { 'application/json': { schema: { type: 'array' } }, 'application/cbor': {} }
+      content: { 'application/json': { schema: describeArguments(declared.get(method)) }, 'application/cbor': {} }
     },
     responses: {
       200: {
@@ -117,7 +151,10 @@ function openApi(className: string, version: number, { methods }: Interface): Re
             schema: { type: 'string' }
           }
         },
-        content: { 'application/json': { schema: {} }, 'application/cbor': {} }
+        content: {
+          'application/json': { schema: schemaOf(declared.get(method)?.result ?? UNKNOWN) },
+          'application/cbor': {}
+        }
       },
       default: { description: 'Error. "title" contains the name of the error.', content: problem }
     }

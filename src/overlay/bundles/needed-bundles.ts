@@ -107,7 +107,7 @@ export const listCodeOf = (log: UpgradeLog, object: string, versions: readonly n
 
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
 export function neededBundles(
-  logged: Logged & Partial<Pick<PeerContext, 'runCode'>>,
+  logged: Logged & Partial<Pick<PeerContext, 'runCode' | 'gatewayTypes'>>,
   objects: Iterable<NeedingObject>
 ): Map<string, number> {
   const { log, removed } = logged
@@ -118,6 +118,7 @@ export function neededBundles(
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
   for (const entry of logged.runCode ?? []) add(entry, CURRENT_UPGRADE)
+  for (const entry of logged.gatewayTypes ?? []) add(entry, OTHERS)
   // New peers install the newest version, so every peer stores it for them.
   for (const entry of listNewestCode(logged, false)) add(entry, OTHERS)
   for (const entry of listNewestCode(logged)) add(entry, ROLLBACK)

@@ -92,6 +92,13 @@ export class BundleRetention {
     if (this.#view.peerChanges === this.#seenView) this.#seenCounters = -1
   }
 
+  /** Fetches and keeps the bundles of these entries, because the gateways decode JSON by the types in them (SPEC N34). */
+  keepForGateways(hashes: readonly string[]): void {
+    this.#context.gatewayTypes = hashes.flatMap((hash) => this.#context.log.get(hash) ?? [])
+    this.#seenCounters = -1
+    this.#context.report('objectStates')
+  }
+
   /** Registers the bundles of new entries. The next `tick` decides whether to fetch them. */
   register(): void {
     for (const { manifest, version } of this.#context.log.entries()) this.pieces.register(manifest.bundle, version)

@@ -260,6 +260,8 @@ export type Event =
   | { type: 'wanted'; object: string; version: number }
   /** The object served a call to this version. The event is sent at most once an hour for each version. */
   | { type: 'called'; object: string; version: number }
+  /** The gateways of this peer need the types in the bundles of these entries, and no others (SPEC N34). */
+  | { type: 'gateway-types'; entries: readonly string[] }
   /** A piece has been sent, or could not be sent. Either way, there is room for the next piece. */
   | { type: 'piece-sent'; to: string; bundle: string; index: number }
   /**

@@ -60,6 +60,8 @@ export class PeerContext {
   takenOff = NO_NAMES
   /** The code of the runs of `migrateOnce` that are due or running here. `rollout/applications/migration-runs.ts` maintains this field. */
   runCode: readonly Entry[] | undefined
+  /** The entries whose bundles declare the types of the versions that this peer's gateways serve (N34). */
+  gatewayTypes: readonly Entry[] | undefined
   /** In a private fleet, this is replaced by a `TicketAdmission`. */
   admission: Admission = OPEN_FLEET
   /** The addresses at which this peer can be dialled. */

@@ -1,8 +1,9 @@
 /** Compares the declared signatures of two versions of a class, as their bundles record them (SPEC U20). */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Signature, ValueType } from '../../../../src/spec/invisibility/value-types.ts'
-import { typesFile } from '../../types/client-plan.ts'
-import { signaturesIn } from '../../types/method-types.ts'
+import { signaturesIn } from '../../../base/types/method-types.ts'
+import { typesFile } from '../../../base/types/types-file.ts'
 import { type ClassInForce, formerCode } from '../rollback/former-code.ts'
 import { findRestored } from '../rollback/restored-class.ts'
 

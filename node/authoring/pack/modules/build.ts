@@ -3,6 +3,7 @@
  * nothing but the bundle. Imports of `upstart-peer` resolve to machine-independent names, so that the same sources build to the
  * same bytes everywhere.
  */
+
 import { readFileSync } from 'node:fs'
 import { basename, dirname, extname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -10,8 +11,8 @@ import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../../src/errors.ts'
 import { pathSchema } from '../../../../src/names.ts'
 import { PACKAGE_DIRECTORY } from '../../../base/startup/package.ts'
+import { BUNDLED_ENTRY_POINTS } from '../../../base/types/own-package.ts'
 import { ROOT_MARK } from '../../../peer/process-protocol/root-mark.ts'
-import { BUNDLED_ENTRY_POINTS } from '../../types/own-package.ts'
 import { keysInModules } from '../checks/secrets.ts'
 import { packageOf } from '../programs/file-trees.ts'
 import { generateWrapper, type PackedPrograms, type Programs, packPrograms } from '../programs/programs.ts'

@@ -1,12 +1,13 @@
 /** Builds the modules of an upgrade, including the modules that are derived from the forms of its classes (SPEC U9). */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { listOwnMethods } from '../../../../src/versions/form-methods.ts'
+import { typesFile } from '../../../base/types/types-file.ts'
 import { hasBundle } from '../../../peer/bundles/upgrade-file.ts'
 import { type BundledTypes, bundledTypes } from '../../types/bundled-types.ts'
-import { typesFile } from '../../types/client-plan.ts'
 import {
   checkOlderVersions,
   findRelatedVersions,

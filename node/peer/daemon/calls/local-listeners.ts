@@ -10,9 +10,10 @@ import type { CallingPeer } from '../../gateway/calls.ts'
 import type { Activation, Addresses, Gateway, Listed } from '../../gateway/gateway.ts'
 import type { Resources } from '../resources.ts'
 import type { AdoptedListeners, OldAddresses } from './adopted-listeners.ts'
+import type { GatewayTypes } from './gateway-types.ts'
 import type { HttpRoutesInit } from './http-routes.ts'
 
-type LocalListenersInit = HttpRoutesInit & Pick<Resources, 'options'>
+type LocalListenersInit = HttpRoutesInit & Pick<Resources, 'options' | 'bundles'>
 
 export interface ProxyState {
   /** The value of the `--proxy` flag. */
@@ -32,6 +33,7 @@ export class LocalListeners {
   #isStarted = false
   /** Undefined until the first listener is configured, so that the gateway code is loaded only when needed. */
   #gateway: Gateway | undefined
+  #types: GatewayTypes | undefined
   /** Classes whose listeners are held open although the peer does not currently have their data. */
   readonly #keptOpen = new Set<string>()
   /** The names of the classes whose listeners the last update closed, or undefined before the first update. */
@@ -108,6 +110,7 @@ export class LocalListeners {
   async configure({ gateway, proxy }: Addresses): Promise<void> {
     this.#configured = { gateway, proxy }
     if (!this.#isStarted) return
+    this.#types?.request(gateway)
     if (this.#gateway !== undefined) return await this.#gateway.update(this.#allowed())
     if (gateway.length + this.configured.proxy.length === 0) return await this.#activation?.sockets.keepOnly([])
     this.#gateway = await this.#openGateway()
@@ -118,6 +121,7 @@ export class LocalListeners {
   /** Opens and closes the listeners of adopted and removed classes. Called after each step of the core. */
   reconcile(): void {
     const { core, options } = this.#init
+    this.#types?.request(this.#configured.gateway)
     const gateway = this.#gateway
     if (gateway === undefined || (core.adoptions.size + core.removed.size === 0 && this.#closedClasses === '')) return
     const closedClasses = this.#classesToClose().join(' ')
@@ -213,13 +217,17 @@ export class LocalListeners {
 
   async #openGateway(): Promise<Gateway> {
     const { options } = this.#init
-    const [{ openGateway }, peer] = await Promise.all([import('../../gateway/gateway.ts'), callingPeer(this.#init)])
+    this.#types = new (await import('./gateway-types.ts')).GatewayTypes(this.#init)
+    const [{ openGateway }, peer] = await Promise.all([
+      import('../../gateway/gateway.ts'),
+      callingPeer(this.#init, this.#types)
+    ])
     return await openGateway({ ...options, ...this.#allowed(), activation: this.#activation }, peer, options.log)
   }
 }
 
 /** Builds the interface through which the listeners use the peer. */
-async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
+async function callingPeer(init: LocalListenersInit, types: GatewayTypes): Promise<CallingPeer> {
   const { core, router } = init
   const { HttpRoutes } = await import('./http-routes.ts')
   const routes = new HttpRoutes(init)
@@ -228,6 +236,7 @@ async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
     call: (request) => router.call(request),
     callFromGateway: (request, onAttempt) => router.callFromGateway(request, onAttempt),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
+    signaturesOf: (name, version) => types.signaturesOf(name, version),
     firstVersionOf: (name) => core.log.schema.firstVersionOf(name),
     route: (name, version) => routes.route(name, version),
     settledRoute: (...wanted) => routes.settledRoute(...wanted),

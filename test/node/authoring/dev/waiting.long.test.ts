@@ -34,7 +34,13 @@ describe('V20 waiting in upstart dev', function () {
       news: { kind: 'observer', concurrent: true }
     } as const
     const link = { version: 1, className: 'Box', module, interface: { methods, calls: {} }, intercepts: [] }
-    const built: BuiltClass = { name: 'Box', version: 1, links: [{ ...link, role: 'current' }], required: 1 }
+    const built: BuiltClass = {
+      name: 'Box',
+      version: 1,
+      links: [{ ...link, role: 'current' }],
+      required: 1,
+      signatures: new Map()
+    }
     const outward = { call: () => assert.fail(), members: () => [], log: () => undefined }
     const places = { data: join(directory, 'data'), work: join(directory, 'work') }
     const running = new RunningClass({ built, ...places, inspector: undefined, outward })

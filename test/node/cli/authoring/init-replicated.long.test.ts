@@ -5,7 +5,7 @@ import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import { ENTRY_FILES } from '../../../../node/authoring/types/own-package.ts'
+import { ENTRY_FILES } from '../../../../node/base/types/own-package.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { inProcess } from '../in-process.ts'
 

@@ -1,6 +1,6 @@
 /** Tests that `upstart call` reads its words as the method declares its parameters. */
 import assert from 'node:assert/strict'
-import { signaturesIn } from '../../../../node/authoring/types/method-types.ts'
+import { signaturesIn } from '../../../../node/base/types/method-types.ts'
 import { readArguments } from '../../../../node/cli/monitoring/call-arguments.ts'
 
 const SIGNATURES = signaturesIn(

@@ -1,4 +1,7 @@
-/** Reads the signatures of methods from the declarations in a bundle (SPEC U20), so that the check can generate calls. */
+/**
+ * Reads the signatures of methods from the declarations in a bundle (SPEC U20). The check generates calls from them, and a gateway
+ * decodes JSON by them.
+ */
 import type { Node, TSTypeElement } from '@babel/types'
 import { type Field, type Signature, UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
 import { SourceModule } from './source-module.ts'

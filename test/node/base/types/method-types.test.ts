@@ -1,6 +1,6 @@
 /** Arguments are generated from declared types, and responses are compared with them. */
 import assert from 'node:assert/strict'
-import { signaturesIn } from '../../../../node/authoring/types/method-types.ts'
+import { signaturesIn } from '../../../../node/base/types/method-types.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { GeneratedArguments } from '../../../../src/spec/invisibility/generated-arguments.ts'
 import { misfitOf } from '../../../../src/spec/invisibility/value-types.ts'
