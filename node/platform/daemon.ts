@@ -46,7 +46,7 @@ export async function readRoot(path: string, name = `the option root ${path}`): 
   return rootBytes
 }
 
-const attachPlatform: AttachPlatform = (below, site, objects) => {
+const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
   const { options, host, upcalls, annex, settings } = below
   const spareCode = spareCodeOf(join(options.data, 'host'), host)
   const applications = new Applications(below, { ...site, spareCode }, (object) => objects().serving(object))
@@ -69,7 +69,7 @@ const attachPlatform: AttachPlatform = (below, site, objects) => {
     listFindings: () => rehearsals.details(),
     onComposed: (listeners) => {
       const composed = { ...below, objects: objects() }
-      rehearsals = new RehearsalService({ ...composed, writersOf, previous: site.previous }, () =>
+      rehearsals = new RehearsalService({ ...composed, writersOf, calls: calls(), previous: site.previous }, () =>
         annex.publishChanges()
       )
       upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))

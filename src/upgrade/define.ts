@@ -162,7 +162,8 @@ export interface ReplacingClass {
   /**
    * What this upgrade changes on purpose, for example to fix a bug. The check and rehearsals then accept that callers can tell
    * the versions apart there. Each item is a method, an HTTP route such as 'GET /invoices/*', or a route and a field of its
-   * response such as 'GET /invoices/* total' (docs/reference/rehearsals.md).
+   * response such as 'GET /invoices/* total' (docs/reference/rehearsals.md). 'get@2' only allows version 2 to reject the
+   * arguments that older clients pass to `get`.
    * @default none
    */
   changes?: string[]
@@ -319,11 +320,14 @@ const ROUTE = /^[A-Z]+ \/[^\s?]*( \S+)?$/
 /** Whether an item of `changes` is an HTTP route rather than a method. */
 export const isRoute = (change: string): boolean => ROUTE.test(change)
 
+/** Returns the method of an item of `changes` such as 'get@2', which concerns only the reads that a rehearsal repeats at that version. */
+export const methodIn = (change: string): string => change.replace(/@[1-9]\d*$/, '')
+
 const changeSchema = z
   .string()
   .max(200)
   .refine(
-    (change) => isRoute(change) || nameSchema.safeParse(change).success,
+    (change) => isRoute(change) || nameSchema.safeParse(methodIn(change)).success,
     'expected a method, or a route without a query and with an optional field, like "GET /invoices/* total"'
   )
 

@@ -67,6 +67,8 @@ export const rehearsalResultSchema = z.object({
   comparison: z.enum(['due', 'done']).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
+  /** Present if no read was compared. It is the number of reads that were replayed. Releases up to 0.10.0 lack this field. */
+  uncomparedReads: countSchema.optional(),
   /** The findings that halt the roll-out, unless an operator overrides them. */
   findings: lines,
   /** The differences that do not halt the roll-out. */

@@ -17,6 +17,7 @@ import {
   type CallExamples,
   type ClassDefinition,
   isRoute,
+  methodIn,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
 import type { BundleTable, ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
@@ -366,7 +367,9 @@ function readCheckFields(
     for (const { content } of parents.toReversed())
       versions.push(...content.classes.filter((one) => one.to === versions.at(-1)!.from))
     const methods = versions.flatMap((one) => Object.keys(asCalled(one.interface).methods))
-    const unknown = [...changes, ...Object.keys(examples)].find((name) => !isRoute(name) && !methods.includes(name))
+    const unknown = [...changes, ...Object.keys(examples)].find(
+      (name) => !isRoute(name) && !methods.includes(changes.includes(name) ? methodIn(name) : name)
+    )
     if (unknown !== undefined)
       throw new Refusal(
         'Malformed',
@@ -378,7 +381,7 @@ function readCheckFields(
   }
   return {
     changes: Object.fromEntries(
-      definitions.map(({ to, changes = [] }) => [to, changes.filter((one) => !isRoute(one))])
+      definitions.map(({ to, changes = [] }) => [to, changes.filter((one) => !isRoute(one) && methodIn(one) === one)])
     ),
     examples: Object.fromEntries(definitions.map(({ to, examples = {} }) => [to, examples]))
   }

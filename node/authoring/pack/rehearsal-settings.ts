@@ -33,6 +33,8 @@ export function addRehearsalSettings(
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
     const hasMigration = built.migratedByHand.has(to) || (application !== undefined && mayMigrate(application))
     settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
+    const repeatedReads = built.repeatedReads?.get(to) ?? {}
+    if (Object.keys(repeatedReads).length > 0) settings[to].repeatedReads = repeatedReads
     if (application !== undefined)
       settings[to].release = {
         data: application.data,

@@ -56,7 +56,7 @@ import {
   summarizeRollout
 } from './deploy-summary.ts'
 import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
-import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
+import { describeRehearsals, noteUncalledCode, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import { warnOfMissingSandbox } from './sandbox-warnings.ts'
 import { summarizeSmokeTest } from './smoke-summary.ts'
 import { TrafficWatch } from './traffic-watch.ts'
@@ -329,6 +329,7 @@ export class DeployReport {
     const remarks = [
       ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
       ...unobservedIn(status).map(({ text }) => text),
+      ...noteUncalledCode(status, manifest.version),
       ...describeServers(manifest)
     ]
     const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]

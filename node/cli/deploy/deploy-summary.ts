@@ -11,7 +11,7 @@ import { listRehearsals, type PeerRehearsal } from '../../peer/status/report/reh
 import type { Concern, Forecast, LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import { noteLines } from '../command-output.ts'
-import { listFindings, listGaps } from './rehearsal-verdict.ts'
+import { listFindings, listGaps, warnOfUncomparedReads } from './rehearsal-verdict.ts'
 
 /** What was observed about a version, and what was not. Each list has its most important item first. */
 export interface Evidence {
@@ -115,12 +115,12 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     const own = listRehearsals(status, version).filter((one) => one.object === object)
     const skip = (why: string) => evidence.unchecked.push(`the data of ${to}, because ${why}`)
     if (from === null && smokeTest?.state === 'passed' && !hasDatabase) continue
-    if (hasDatabase) addDatabaseRehearsal(evidence, status, own, migrateOnce?.peer)
+    if (hasDatabase) addDatabaseRehearsal(evidence, status, own, migrateOnce?.peer, to)
     else if (from === null) evidence.unchecked.push(`the behaviour of ${to}, because it has no earlier version`)
     else if (servers.some((one) => one.object === object)) skip('servers are not rehearsed')
     else if (rehearse?.peers === 'none') skip(`its definition has rehearse: 'none'`)
     else if (own.length === 0) skip(ordered.includes('hasten') ? 'it was hastened' : 'no peer reports a rehearsal')
-    else addRehearsals(evidence, status, own)
+    else addRehearsals(evidence, status, own, to)
     if (from !== null && status.peers.some(({ workers }) => workers?.[object ?? to] !== undefined))
       evidence.unchecked.push(`the jobs of ${to}, because workers are not rehearsed`)
   }
@@ -137,19 +137,27 @@ function addDatabaseRehearsal(
   evidence: Required<Evidence>,
   status: Status,
   all: readonly PeerRehearsal[],
-  runHost: string | undefined
+  runHost: string | undefined,
+  className: string
 ): void {
   const { ofHost = [], others = [] } = Object.groupBy(all, ({ peer }) => (peer.peer === runHost ? 'ofHost' : 'others'))
   if (!ofHost.some(({ result }) => result.hasDatabase))
     evidence.unchecked.push('the database, because its rehearsal was skipped')
-  if (all.length > 0) addRehearsals(evidence, status, [...ofHost, ...others])
+  if (all.length > 0) addRehearsals(evidence, status, [...ofHost, ...others], className)
 }
 
 /** A peer that had nothing to compare is mentioned only if that is true of all peers. */
-function addRehearsals(evidence: Required<Evidence>, status: Status, all: readonly PeerRehearsal[]): void {
+function addRehearsals(
+  evidence: Required<Evidence>,
+  status: Status,
+  all: readonly PeerRehearsal[],
+  className: string
+): void {
+  evidence.urgent.push(...warnOfUncomparedReads(all, className))
   const telling = all.filter(({ result }) => result.compared !== undefined)
   const [first] = telling
-  if (first === undefined) evidence.unchecked.push('the data, because no rehearsal has compared anything')
+  if (first === undefined)
+    evidence.unchecked.push(`the data of ${className}, because no rehearsal has compared anything`)
   else {
     const others = telling.length > 1 ? `, and one on ${formatCount(telling.length - 1, 'more peer')}` : ''
     const what = first.result.comparison === undefined ? 'a rehearsal' : 'a comparison of the migrated data'
@@ -159,7 +167,9 @@ function addRehearsals(evidence: Required<Evidence>, status: Status, all: readon
     // Only one host has a copy of the database, so a gap of another host says nothing about that host.
     const isLesser = first?.result.hasDatabase === true && one !== first
     const where = isLesser ? `on ${peerArgument(status, one.peer.peer)}, ` : ''
-    evidence.unchecked.push(...listGaps(one).map((gap) => where + gap))
+    evidence.unchecked.push(
+      ...listGaps(one).map((gap) => where + gap.replace(/^responses,/, `responses of ${className},`))
+    )
   }
   const changing = all.find(({ result }) => result.changes?.length)
   if (changing !== undefined) {

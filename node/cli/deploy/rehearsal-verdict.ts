@@ -82,6 +82,32 @@ export function listGaps({ result: { scope, totals, skipped, notCompared = skipp
   ]
 }
 
+/** Returns a warning if peers have replayed reads of a class, and none of them has compared one. */
+export function warnOfUncomparedReads(all: readonly PeerRehearsal[], className: string): string[] {
+  const replaying = all.filter(({ result }) => result.scope === 'all')
+  if (replaying.some(({ result }) => result.compared !== undefined && result.uncomparedReads === undefined)) return []
+  const first = replaying.find(({ result }) => (result.uncomparedReads ?? 0) > 0)
+  if (first === undefined) return []
+  const [gap] = listGaps(first)
+  const sampled = formatCount(first.result.uncomparedReads!, 'sampled read')
+  return [
+    `warning: no rehearsal has compared a read of ${className} (${sampled})${gap === undefined ? '' : `; left out: ${gap}`}`
+  ]
+}
+
+/** Returns a note for each class whose canaries have served only the clients of earlier versions, with the old class. */
+export function noteUncalledCode({ canaries = [], log }: Status, version: number): string[] {
+  const { classes = [] } = log.find((one) => one.version === version) ?? {}
+  const isUncalled = (object: string): boolean =>
+    canaries.some((one) => one.object === object && one.version === version && one.isNewCodeUncalled && one.served > 0)
+  return classes
+    .filter(({ object }) => isUncalled(object))
+    .map(
+      ({ name }) =>
+        `no call at version ${version} of ${name} has been reported, so the calls on the canaries may not have reached its new code`
+    )
+}
+
 /** One fault often causes many findings. Beyond this number, they are counted. */
 const MAX_CAUSES = 3
 

@@ -478,7 +478,7 @@ function compare(one: number[], other: number[]): number {
 }
 
 /** Calls an object on this peer directly. Deadlines, cancellation and errors work as they do for a remote call. */
-async function callLocally(local: NonNullable<RouterInit['local']>, self: string, call: Call): Promise<Encoded> {
+export async function callLocally(local: NonNullable<RouterInit['local']>, self: string, call: Call): Promise<Encoded> {
   const { timeoutMs, signal } = call
   const what = `${nameOf(call)} on this peer`
   const controller = new AbortController()

@@ -16,6 +16,7 @@ import type { ObjectProcess, Outward } from '../process-protocol/host.ts'
 import { AttributedCalls } from './calls/attributed-calls.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
+import { createDirectCalls } from './calls/direct-calls.ts'
 import { ErrorWords } from './calls/error-words.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
@@ -103,7 +104,12 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
       counted: (...counted) => counters.add(object, ...counted)
     })
   })
-  const platform: Platform = attach(below, site, () => objects)
+  const platform: Platform = attach(
+    below,
+    site,
+    () => objects,
+    () => createDirectCalls(below, calls, serve)
+  )
   const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
     ...platform.supervision,
     post: (event) => {

@@ -3,6 +3,9 @@
  * Every peer has the whole platform. `node/platform/daemon.ts` implements this interface.
  */
 
+import type { Call } from '../../base/encoding/call.ts'
+import type { Encoded } from '../../base/encoding/encoded-value.ts'
+import type { Candidate, Router } from '../calls/router.ts'
 import type { OwnProblem } from '../status/problems/kinds.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import type { Monitors } from './monitors.ts'
@@ -12,12 +15,24 @@ import type { ApplicationRequests, ReturningService } from './platform-requests.
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
-/** @param objects returns the supervisor, which exists only after this function has returned */
+/** @param objects returns the supervisor, which exists only after this function has returned. The same holds for `calls`. */
 export type AttachPlatform = (
   below: Resources & RunningCore & Monitors,
   site: ObjectSite,
-  objects: () => ObjectSupervisor
+  objects: () => ObjectSupervisor,
+  calls: () => DirectCalls
 ) => Platform
+
+/** Makes calls that bypass this peer's counts and its caller-side adapters. */
+export interface DirectCalls {
+  /** Returns a router that chooses peers as the daemon's own does, and leaves each attempt to the caller. */
+  createRouter(hooks: {
+    candidates(found: readonly Candidate[], className: string, version: number): Candidate[]
+    attempt(candidate: Candidate, call: Call): Promise<Encoded>
+  }): Pick<Router, 'route'>
+  /** Makes one attempt to call a peer, which may be this one. Rejects with CallError. */
+  send(candidate: Candidate, call: Call): Promise<Encoded>
+}
 
 export interface Platform {
   readonly supervision: Pick<ObjectSupervisorInit, 'extension' | 'stateGuard' | 'openServer' | 'spareCode'>

@@ -6,6 +6,7 @@ import type { Sample } from '../../peer/daemon/sampling/samples.ts'
 import type { Host } from '../../peer/process-protocol/host.ts'
 import type { ProcessHost } from '../../peer/processes/process-host.ts'
 import type { Finding } from './findings.ts'
+import type { FleetAccess } from './fleet/fleet-access.ts'
 import type { RehearsalReport } from './report.ts'
 
 export interface RehearsalPlan {
@@ -46,6 +47,8 @@ export interface RehearsalPlan {
    * for the version that runs next. Where the copy is `absent`, the data is migrated, but no version is started.
    */
   database?: ((version: VersionPlan) => Promise<void>) | 'absent' | undefined
+  /** @default the roster is empty, and every call to another object fails */
+  fleet?: FleetAccess | undefined
   /** Stops the rehearsal, which then reports what it has compared so far. */
   signal?: AbortSignal | undefined
   /** The time from the start of the rehearsal until `signal` aborts. The sample shrinks to fit it. @default no limit */

@@ -6,6 +6,9 @@ import type { Finding } from './findings.ts'
 /** The comparison numbers the cells of tables. A masked number would stand for every column. */
 const POSITION = /((?<=^|\.)t[dh]\[\d{1,3}\]|(?<=^rows\[\]\.|^heading\.)column\d{1,2}$)/
 
+/** A read at the new version is named like `get@2`. */
+const VERSION = /@\d+$/
+
 /** @param directories the directories with the code of the versions */
 export async function withPublicNames(
   findings: readonly Finding[],
@@ -25,9 +28,11 @@ export async function withPublicNames(
     if (!isNamed(finding)) return finding
     const { subject, fields, unit } = finding
     const pathAt = unit === 'request' ? subject.indexOf(' ') : 0
+    const versionAt = (unit === 'call' ? VERSION.exec(subject)?.index : undefined) ?? subject.length
+    const name = mask(subject.slice(pathAt, versionAt), unit === 'request' ? 2 : 1)
     return {
       ...finding,
-      subject: subject.slice(0, pathAt) + mask(subject.slice(pathAt), unit === 'request' ? 2 : 1),
+      subject: subject.slice(0, pathAt) + name + subject.slice(versionAt),
       fields: [...new Set(fields.map(maskField))]
     }
   })

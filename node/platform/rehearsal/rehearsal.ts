@@ -187,9 +187,15 @@ class Rehearsal {
 
   /** Returns why the old version has failed, if it has. */
   async #startOld(): Promise<Why | undefined> {
-    const { snapshot, old } = this.#plan
+    const { snapshot, old, fleet } = this.#plan
     this.#plan.activity?.('starting the old version')
-    const failure = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
+    const start = (): Promise<void> => this.#stage.run({ version: old, directory: snapshot })
+    const startWithFleet = (error: unknown): Promise<void> => {
+      if (fleet === undefined || this.#stage.outwardCalls === 0) throw error
+      this.#stage.startsWithFleet = true
+      return start()
+    }
+    const failure = await this.#steps.tryOld(() => start().catch(startWithFleet))
     this.#starts.old = failure === undefined
     if (failure === undefined) this.#control = 'due'
     else await this.#checkpoint()
@@ -467,6 +473,7 @@ class Rehearsal {
         rollback: this.#restored.length === STORED_UNITS.length && !this.#isIrrevocable
       },
       skipped: describeGaps(coverage.notCompared),
+      ...(replayed.uncomparedReads !== undefined && { uncomparedReads: replayed.uncomparedReads }),
       ignored: replayed.ignored,
       lacking: replayed.lacking,
       collections,

@@ -82,6 +82,8 @@ export interface Compared {
   /** How many of those the old version already refused. They show only whether the new version refuses them too. */
   refusedReads: number
   refusedWrites: number
+  /** How many reads were repeated at the new version, if any. */
+  repeatedReads?: number
   /**
    * The amount of old data that was counted after the upgrade, and compared after the rollback if there was one. It leaves out the
    * files that have changed but could not be read.
@@ -165,6 +167,8 @@ export interface RehearsalReport {
   /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */
   replacedFiles?: readonly string[]
   compared: Compared
+  /** It is present if no read was compared, and is the number of reads that the old version got. */
+  uncomparedReads?: number
   /** `coverage.notCompared` in words, with the most serious gaps first. */
   skipped: string[]
   /** The fields in which a version differs from itself, and which were therefore ignored. */
@@ -185,10 +189,12 @@ export interface RehearsalReport {
 export function describeCompared(report: Pick<RehearsalReport, 'compared' | 'hasMigratedCopy'>): string {
   const { compared, hasMigratedCopy } = report
   const { reads, writes, refusedReads, refusedWrites, rows, entries, files, allFiles, converted, rollback } = compared
+  const { repeatedReads = 0 } = compared
   const sent = (count: number, refused: number, noun: string) =>
     `${formatCount(count, noun)}${refused === 0 ? '' : ` (${refused} tested nothing, because the old version also refused)`}`
   const parts: [number, string][] = [
-    [reads, sent(reads, refusedReads, 'read')],
+    [reads - refusedReads, formatCount(reads - refusedReads, 'read')],
+    [repeatedReads, `${formatCount(repeatedReads, 'read')} at the new version`],
     [writes, sent(writes, refusedWrites, 'write')],
     [rows, formatUnits(rows, 'row')],
     [entries, formatUnits(entries, 'entry')],

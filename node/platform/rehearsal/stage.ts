@@ -18,6 +18,7 @@ import { Interrupted } from '../../peer/processes/hosted-process.ts'
 import { HOST_DEFAULTS } from '../../peer/processes/options.ts'
 import { locateDisposable } from '../../peer/processes/volumes/volume-source.ts'
 import { MIGRATION } from './findings.ts'
+import { CopyCalls } from './fleet/copy-calls.ts'
 import type { FormResult } from './form-trial.ts'
 import type { RehearsalPlan } from './plan.ts'
 import type { Target } from './replay/player.ts'
@@ -78,7 +79,7 @@ async function copyDisposable(from: string, to: string): Promise<void> {
 }
 
 type StagePlan = Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'> &
-  Partial<Pick<RehearsalPlan, 'isIsolated' | 'database'>>
+  Partial<Pick<RehearsalPlan, 'isIsolated' | 'database' | 'fleet'>>
 
 /**
  * Runs one process at a time, and leaves none running. It remembers the current step and the output of the current run, so that
@@ -88,6 +89,8 @@ export class Stage {
   step = ''
   /** How often the code has tried to call another object during the current run. */
   outwardCalls = 0
+  /** Whether a version may read from the fleet while it starts. What it stores of that can make the data differ, so this is a last resort. */
+  startsWithFleet = false
   /** Receives the output of the code until the next run begins. */
   onLine: ((line: string) => void) | undefined
   /** The names that earlier releases give to some steps. The id of a finding keeps that name. */
@@ -182,11 +185,13 @@ export class Stage {
   }
 
   async #run({ version, directory, from, leg, isMigrationOnly, migrated, use, stopped }: Run): Promise<void> {
-    const { signal } = this.#plan
+    const { signal, fleet } = this.#plan
     const isolated = isolatedOutward(this.log)
+    const calls = fleet && new CopyCalls(fleet, this.startsWithFleet)
+    const members: Outward['members'] = () => fleet?.members ?? []
     const call: Outward['call'] = (one) => {
       this.outwardCalls += 1
-      return isolated.call(one)
+      return (calls ?? isolated).call(one)
     }
     const steps: Record<TrialStep, string> = {
       import: 'import of the new code',
@@ -196,7 +201,7 @@ export class Stage {
     }
     if (from !== undefined) await copyDisposable(from, directory)
     this.earlierNames.set(steps.start, nameEarlierStart(version))
-    await this.#withTrial({ version, directory, from }, { ...isolated, call }, steps, async (trial) => {
+    await this.#withTrial({ version, directory, from }, { ...isolated, call, members }, steps, async (trial) => {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
@@ -217,7 +222,9 @@ export class Stage {
           throw new (process.interrupted === true ? Interrupted : Error)(`the object's process has exited: ${exit}`)
       }
       process.serve()
-      await use?.({ process, links: version.links, outwardCalls: () => this.outwardCalls, check })
+      calls?.serve(process)
+      const outwardCalls = (): number => calls?.backgroundCalls ?? this.outwardCalls
+      await use?.({ process, links: version.links, outwardCalls, calls, check })
       this.begin('stop')
       await process.stop(HOST_DEFAULTS.stopGraceMs)
       signal?.throwIfAborted()

@@ -9,7 +9,7 @@ import { emptyLeg, type Leg } from './report.ts'
 import { isHostFailure, Stage } from './stage.ts'
 import { NotInspected } from './state/inspector.ts'
 
-const CALLS_OUTWARD = 'the version called another object, which a rehearsal cannot reach'
+const CALLS_OUTWARD = 'the version called another object, which may be the cause'
 
 /** This says something about the host, and nothing about the release. */
 export const UNKNOWN_REVERT: Why = {

@@ -17,6 +17,7 @@ import {
   readSameAs,
   type SameAs
 } from '../checks/earlier-versions.ts'
+import { listRepeatedReads } from '../checks/repeated-reads.ts'
 import { checkKeys } from '../checks/secrets.ts'
 import { parseSignatures, readSignatures } from '../checks/signatures.ts'
 import { readParents } from '../parent-files.ts'
@@ -76,6 +77,8 @@ export interface BuiltUpgrade extends Built {
   undo: ReadonlyMap<string, BuiltTransform>
   /** For each class that has them, a sentence on the versions whose clients do not reach the new code. @default none */
   oldClients?: readonly string[]
+  /** The reads that a rehearsal repeats at the new version, by the new name of the class. @default none */
+  repeatedReads?: ReadonlyMap<string, Record<string, string[]>>
 }
 
 export interface BuiltTransform {
@@ -165,7 +168,27 @@ export async function buildUpgrade(
     again: definition.again
   }
   const whole = derived.length === 0 ? found : await withDerived(directory, found, derived)
-  return { ...whole, oldClients: await listOldClients(whole, earlier, obstacles, { files, retired }) }
+  const oldClients = await listOldClients(whole, earlier, obstacles, { files, retired })
+  return { ...whole, oldClients, repeatedReads: await mapRepeatedReads(whole, earlier, types, files) }
+}
+
+async function mapRepeatedReads(
+  { classes, declared }: BuiltUpgrade,
+  earlier: Earlier,
+  types: BundledTypes,
+  files: readonly string[]
+): Promise<Map<string, Record<string, string[]>>> {
+  const repeated = new Map<string, Record<string, string[]>>()
+  for (const { to, object } of classes) {
+    const lineage = earlier.get(to)?.lineage
+    if (lineage === undefined) continue
+    const signatures = parseSignatures(types.files.get(typesFile(to)), to)
+    repeated.set(
+      to,
+      await listRepeatedReads({ interface: declared.get(object)!.interface, signatures }, lineage, files)
+    )
+  }
+  return repeated
 }
 
 /** @param obstacles for each class, why the clients of its previous version cannot run the new code */

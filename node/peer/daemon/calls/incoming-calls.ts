@@ -19,6 +19,7 @@ import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
 import { maxWaitMs } from './object-service.ts'
+import { isFromRehearsal } from './rehearsal-calls.ts'
 import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
 /**
@@ -82,7 +83,7 @@ export class IncomingCalls {
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call
     // Report the use before making the call, because a client depends on the version even if its calls fail.
-    this.reportCalled(object, call)
+    if (!isFromRehearsal(call)) this.reportCalled(object, call)
     timely.caller = this.#describeCaller(call)
     try {
       const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)

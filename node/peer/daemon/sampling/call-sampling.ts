@@ -4,6 +4,8 @@ import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import { type Headers, isEndless } from '../../../base/http/message.ts'
 import type { HostCall } from '../../process-protocol/host.ts'
+import { isFromRehearsal } from '../calls/rehearsal-calls.ts'
+import { fingerprintOf } from './fingerprint.ts'
 import { MAX_REQUEST_BYTES, type RequestSample } from './request-sample.ts'
 import { isReadingMethod } from './samples.ts'
 import { type Asked, admit, MAX_RESPONSE_BYTES, toRequest } from './sampling.ts'
@@ -18,6 +20,7 @@ export function sampleCall(
   result: Promise<Encoded>,
   describe: () => LineageVersion | undefined
 ): void {
+  if (isFromRehearsal(call)) return
   const begun = performance.now()
   const hasTurn = sample.takeTurn(begun)
   const { version, method, args, callId } = call
@@ -32,8 +35,8 @@ export function sampleCall(
   // The arguments are copied, because they are a view into a much larger buffer.
   const bytes = asked === undefined ? new Uint8Array(args.bytes) : undefined
   const onResult = (value: Encoded): void => {
-    if (value.bytes.length > MAX_RESPONSE_BYTES) return
-    if (asked === undefined) return add({ ...called, method, args: bytes!, callId })
+    if (asked === undefined)
+      return add({ ...called, method, args: bytes!, callId, fingerprint: fingerprintOf(value.bytes) })
     const { status, headers, length = 0 } = Object(value.value)
     const isOrdinary = isHeaders(headers) && !isEndless(headers) && length <= MAX_RESPONSE_BYTES
     if (typeof status === 'number' && isOrdinary) add(toRequest(called, asked, status))

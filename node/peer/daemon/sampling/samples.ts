@@ -10,6 +10,8 @@ export interface SampledCall {
   /** The encoded list of arguments. */
   args: Uint8Array
   callId?: string
+  /** The fingerprint of the result that the client got. */
+  fingerprint?: number
 }
 
 export type Sample = RecordedRequest | SampledCall

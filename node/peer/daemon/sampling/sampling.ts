@@ -4,9 +4,9 @@ import { type RecordedRequest, writtenBody } from '../../../base/http/recorded-r
 import type { RequestSample } from './request-sample.ts'
 import type { Sample } from './samples.ts'
 
-/** A slower request, such as a long poll, would use up the rehearsal's time. So would a larger response. */
+/** A slower request, such as a long poll, would use up the rehearsal's time. So would a larger download. */
 const SLOW_MS = 2_000
-export const MAX_RESPONSE_BYTES = 1024 * 1024
+export const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 export interface Called {
   class: string

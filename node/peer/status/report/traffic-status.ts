@@ -2,6 +2,7 @@
  * Builds the traffic part of the status: the calls served per peer, per version and by canaries, and the guards that have
  * halted a roll-out (SPEC S52).
  */
+
 import { formatCount, shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -11,8 +12,10 @@ import type { HaltCause } from '../../../../src/schedule/guard.ts'
 import { stepsOf } from '../../../../src/schedule/schedule-steps.ts'
 import { type Figures, failureRate } from '../../../../src/schedule/traffic-comparison.ts'
 import { MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
+import { decodeModule } from '../../../../src/upgrade/module-names.ts'
 import { countBelow } from '../../../../src/upgrade/version-order.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
+import { hasFormMethods } from '../../../../src/versions/form-methods.ts'
 
 export type { Figures, HaltCause, TrafficReport }
 
@@ -51,6 +54,8 @@ export interface CanaryStatus {
   unreported: number
   /** The schedule's `minimumCalls`, or null if it has none. */
   required: number | null
+  /** Present if the old class serves the clients of earlier versions, and no peer has reported a call at this version. */
+  isNewCodeUncalled?: true
   /** A one-clause summary of these fields. */
   text: string
 }
@@ -215,7 +220,22 @@ function findCanaries(
     required
   }
   const peers = records.map((record) => record.peer)
-  return { object, version, peers, ...counts, text: describeCanaries(peers, version, counts) }
+  const isUncalled = keepsOldClass(upgrade) && peer.census.lastCall(object, entry) === 0
+  return {
+    object,
+    version,
+    peers,
+    ...counts,
+    ...(isUncalled && { isNewCodeUncalled: true }),
+    text: describeCanaries(peers, version, counts)
+  }
+}
+
+/** The past adapter of a form runs the old class, unless it forwards the calls (SPEC V16). */
+function keepsOldClass({ past }: LineageVersion['upgrade']): boolean {
+  if (past === null || past === 'subtype') return false
+  const { role } = decodeModule(past.module)
+  return hasFormMethods(past.interface.methods) && role !== 'forwardingPast' && role !== 'passingPast'
 }
 
 function describeCanaries(

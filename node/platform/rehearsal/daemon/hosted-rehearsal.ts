@@ -7,6 +7,7 @@ import type { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
 import type { ObjectSupervisor } from '../../../peer/daemon/objects/object-supervisor.ts'
 import type { PreviousStates } from '../../../peer/daemon/objects/previous-states.ts'
+import type { DirectCalls } from '../../../peer/daemon/platform.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import { compiledIn } from '../../../peer/processes/process-host.ts'
@@ -14,6 +15,7 @@ import { sealsIn } from '../../../peer/processes/seal-store.ts'
 import { parkIn, SpareCode } from '../../applications/spare-code.ts'
 import type { Writers } from '../../rescue/state-watch.ts'
 import { findEarlierStarts, needsRepair } from './earlier-starts.ts'
+import { FleetReader } from './fleet-reader.ts'
 import {
   databaseSubjectOf,
   type PeerRehearsalInit,
@@ -36,6 +38,7 @@ const POLL_MS = 100
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
     objects: ObjectSupervisor
+    calls: DirectCalls
     previous?: Pick<PreviousStates, 'makeRoom' | 'evictableBytes'> | undefined
     writersOf(object: string): Pick<Writers, 'pids'>
   }
@@ -72,7 +75,8 @@ export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder
       obstacle: null
     })
   const serving = await describeServing(peer, object, running, subject.isRelease === true)
-  const rehearsed = await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts })
+  const openFleet = (signal: AbortSignal): FleetReader => new FleetReader({ core, calls: peer.calls, object, signal })
+  const rehearsed = await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts, openFleet })
   objects.onRehearsed(object, {
     entry: entry.hash,
     attempt: running.attempt,

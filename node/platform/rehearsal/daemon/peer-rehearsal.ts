@@ -26,6 +26,7 @@ import { planVersion } from '../../../peer/attempts/version-plan.ts'
 import type { CollectedWrites, RequestSample } from '../../../peer/daemon/sampling/request-sample.ts'
 import { type BundlePath, commandVersion } from '../../../peer/processes/chain-plan.ts'
 import type { HostOptions } from '../../../peer/processes/options.ts'
+import type { FleetAccess } from '../../rehearsal/fleet/fleet-access.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { Command, Versions } from './database-code.ts'
@@ -91,6 +92,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<Rehea
   hasSandbox: boolean
   earlierStarts?: Subject['earlierStarts']
   sample: RequestSample
+  /** Lets the copies of a class read from the fleet until the signal aborts. @default they cannot call other objects */
+  openFleet?(signal: AbortSignal): FleetAccess
   /**
    * Copies the live state.
    * @param onInstant is called at the instant that the copy shows
@@ -315,7 +318,15 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   child.onWantsWrites(() => writes)
   const leftMs = Math.max(0, stopsAt - performance.now())
   const { mayEndEarly } = init
-  child.send({ mayEndEarly, lacksDatabase, host: adaptHost(host), plan: { ...plan, limitMs: leftMs } })
+  const fleet = subject.isRelease ? undefined : init.openFleet?.(signal)
+  if (fleet !== undefined) child.onFleetRequest((request) => fleet.read(request))
+  child.send({
+    mayEndEarly,
+    lacksDatabase,
+    members: fleet?.members,
+    host: adaptHost(host),
+    plan: { ...plan, limitMs: leftMs }
+  })
   return describeReport(subject, await awaitReport(child, leftMs, signal), limits)
 }
 

@@ -14,6 +14,7 @@ import type { HostOptions } from '../../../peer/processes/options.ts'
 import { openMask } from '../../../peer/processes/process-secrets.ts'
 import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
 import { endsRehearsal, excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
+import type { FleetAccess, FleetReply, FleetRequest } from '../../rehearsal/fleet/fleet-access.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import type { FileRehearsal } from '../../rehearsal/postgres/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
@@ -30,8 +31,19 @@ export interface RehearsalJob {
   host: HostOptions
   plan: Omit<
     RehearsalPlan,
-    'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive' | 'collectWrites' | 'database'
+    | 'host'
+    | 'isIsolated'
+    | 'signal'
+    | 'step'
+    | 'activity'
+    | 'interim'
+    | 'isDecisive'
+    | 'collectWrites'
+    | 'database'
+    | 'fleet'
   >
+  /** The roster, if the copies may read from the fleet. */
+  members?: FleetAccess['members'] | undefined
   /** Whether a decisive finding ends the rehearsal. @default false */
   mayEndEarly?: boolean | undefined
   /** Whether the release declares a database, of which this rehearsal has no copy. @default false */
@@ -45,11 +57,22 @@ export interface SharedJob extends Pick<RehearsalJob, 'host'> {
 }
 
 /** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
-export type ToRehearsal = RehearsalJob | SharedJob | { writes: readonly Sample[] } | 'stop' | 'starved'
+export type ToRehearsal =
+  | RehearsalJob
+  | SharedJob
+  | { writes: readonly Sample[] }
+  | { reply: FleetReply; id: number }
+  | 'stop'
+  | 'starved'
 /** `error` may contain users' data. */
 export type Outcome = { report: RehearsalReport } | { error: string }
-/** `interim` keeps the findings so far from being lost if the process is killed. The daemon responds to `wantsWrites` with `writes`. */
-export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string } | { wantsWrites: true }
+/** `interim` keeps the findings so far from being lost if the process is killed. The daemon responds to `wantsWrites` with `writes`, and to `request` with `reply`. */
+export type FromRehearsal =
+  | Outcome
+  | { interim: RehearsalReport }
+  | { activity: string }
+  | { wantsWrites: true }
+  | { request: FleetRequest; id: number }
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
 
@@ -67,7 +90,8 @@ const activity = (text: string): void => respond({ activity: text })
 
 async function rehearse(job: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
   const isolated = isolate(job.host, listNeeds(job.plan), currentOf(job.plan.next).module!)
-  const hooks = { signal, collectWrites, interim: (interim: RehearsalReport) => respond({ interim }) }
+  const fleet = job.members && { members: job.members, read: readFleet }
+  const hooks = { signal, collectWrites, fleet, interim: (interim: RehearsalReport) => respond({ interim }) }
   try {
     return await rehearseFiles(job, isolated, { ...hooks, database: job.lacksDatabase ? 'absent' : undefined })
   } finally {
@@ -78,7 +102,7 @@ async function rehearse(job: RehearsalJob, signal: AbortSignal): Promise<Rehears
 async function rehearseFiles(
   { plan, mayEndEarly }: Pick<RehearsalJob, 'plan' | 'mayEndEarly'>,
   { isolation, host, mask }: ReturnType<typeof isolate>,
-  given: Pick<RehearsalPlan, 'signal' | 'interim' | 'collectWrites' | 'database'>
+  given: Pick<RehearsalPlan, 'signal' | 'interim' | 'collectWrites' | 'database' | 'fleet'>
 ): Promise<RehearsalReport> {
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   const volumes = readVolumes(plan.next)
@@ -144,6 +168,14 @@ const collectWrites = (): Promise<readonly Sample[]> =>
     respond({ wantsWrites: true })
   })
 
+const readFleet = (request: FleetRequest): Promise<FleetReply> =>
+  new Promise((resolve) => {
+    awaitedReplies.set(++lastRequest, resolve)
+    respond({ request, id: lastRequest })
+  })
+
+const awaitedReplies = new Map<number, (reply: FleetReply) => void>()
+let lastRequest = 0
 const awaitedWrites: ((writes: readonly Sample[]) => void)[] = []
 let sessionNiceness = NICENESS
 const stopped = new AbortController()
@@ -156,6 +188,10 @@ process.on('message', (message: ToRehearsal) => {
     return
   }
   if ('writes' in message) return awaitedWrites.shift()?.(message.writes)
+  if ('reply' in message) {
+    awaitedReplies.get(message.id)?.(message.reply)
+    return void awaitedReplies.delete(message.id)
+  }
   const outcome = 'database' in message ? rehearseShared(message, stopped.signal) : rehearse(message, stopped.signal)
   outcome.then(
     (report) => respond({ report }),

@@ -8,6 +8,7 @@ import { offerToOomKiller } from '../../../base/os/processes.ts'
 import { LOADING } from '../../../base/startup/loading.ts'
 import type { Sample } from '../../../peer/daemon/sampling/samples.ts'
 import { endSurvivors, ProcessRecords } from '../../../peer/processes/orphans.ts'
+import type { FleetAccess } from '../../rehearsal/fleet/fleet-access.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import type { FromRehearsal, Outcome, ToRehearsal } from './rehearsal-main.ts'
 import { lowerPriority } from './rehearsal-priority.ts'
@@ -78,6 +79,12 @@ export class RehearsalProcess {
     let answered = Promise.resolve()
     this.#child.on('message', (message: FromRehearsal) => {
       if ('wantsWrites' in message) answered = answered.then(async () => this.send({ writes: await collect() }))
+    })
+  }
+
+  onFleetRequest(read: FleetAccess['read']): void {
+    this.#child.on('message', (message: FromRehearsal) => {
+      if ('request' in message) void read(message.request).then((reply) => this.send({ reply, id: message.id }))
     })
   }
 

@@ -138,6 +138,7 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   /** Whether it has started, and the rehearsal has left out no step after that. */
   hasRolledBack?: boolean
   isPartial?: true | undefined
+  uncomparedReads?: number | undefined
 }
 
 /** Describes the first changes, and names the places of the others. What the rollback merely shows again is left out. */
@@ -195,7 +196,7 @@ function describeSchemaChanges(findings: readonly Finding[]): Pick<RehearsalResu
 
 function conclude(subject: Subject, observed: Observed): Rehearsed {
   const { object, version, scope, earlierStarts, isRelease } = subject
-  const { compared, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
+  const { compared, isDataChanged, replacedFiles = [], failures, skipped, ignored, uncomparedReads } = observed
   const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
   const halting: HaltingFinding[] = []
   const detailed: DetailedFinding[] = []
@@ -238,6 +239,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     ...(observed.isPartial && { isPartial: true }),
     ...(subject.isDatabase && { hasDatabase: true }),
     ...(compared !== undefined && { compared: clip(compared) }),
+    ...(scope === 'all' && uncomparedReads !== undefined && { uncomparedReads }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
     ...describeSchemaChanges(sorted),
@@ -259,7 +261,9 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
 
 function observe(report: RehearsalReport): Observed {
   const { findings, obstacle, isDataChanged, replacedFiles, skipped, ignored, oldFailure, upgrade, rollback } = report
-  const hasCompared = Object.values(report.compared).some((count) => typeof count === 'number' && count > 0)
+  const { reads, refusedReads, ...others } = report.compared
+  const hasOthers = Object.values(others).some((count) => typeof count === 'number' && count > 0)
+  const hasCompared = reads > refusedReads || hasOthers
   const failed = [
     ['the old version', oldFailure],
     ['the upgrade', upgrade.failure],
@@ -279,6 +283,7 @@ function observe(report: RehearsalReport): Observed {
     hasRolledBack: rollback?.failure === null && rollback.startMs > 0 && obstacle === null && !report.isPartial,
     starts: report.starts,
     isPartial: report.isPartial,
+    uncomparedReads: report.uncomparedReads,
     isDataChanged,
     replacedFiles,
     failures,

@@ -4,11 +4,13 @@ import { hasCurrentRules } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { routeOf, type Sample } from '../../../peer/daemon/sampling/samples.ts'
 import type { Why } from '../coverage.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from '../findings.ts'
+import { WITHHELD } from '../fleet/fleet-access.ts'
 import type { RehearsalPlan } from '../plan.ts'
 import type { Gap, Place } from '../report.ts'
 import { ROOT } from '../responses/fields.ts'
 import { type Comparison, comparableWrites, compareRounds, type Noise } from '../responses/responses.ts'
 import type { Observation, Round } from './player.ts'
+import { findUnsettled, LIVE_DATA } from './unsettled-calls.ts'
 
 /** `rereads` follow the writes in the same process, and `restarted` are the same reads in the next process. */
 export type Phase = 'reads' | 'writes' | 'rereads' | 'restarted'
@@ -25,7 +27,15 @@ interface Observed {
 
 export interface Judgement {
   /** The findings, each with the samples that show it, and with the number of times that the old version has repeated its phase. */
-  responses: { finding: Finding; phase: Phase; samples: Sample[]; isConfirmed: boolean; controls: number }[]
+  responses: {
+    finding: Finding
+    phase: Phase
+    samples: Sample[]
+    isConfirmed: boolean
+    controls: number
+    /** Whether live data may explain the difference, so that it counts only once it has recurred (SPEC Q48). */
+    isPending: boolean
+  }[]
   /** The samples whose responses were compared. */
   compared: Record<Moment, Set<Sample>>
   ignored: string[]
@@ -43,6 +53,11 @@ export const DIVERGED: Why = { cause: 'scope', reason: 'only one of the versions
 const UNANSWERED: Why = {
   cause: 'scope',
   reason: 'requests timed out, got no response, or led to a call to another object'
+}
+
+export const explainUnanswered = (...seen: (Observation | undefined)[]): Why => {
+  const withheld = seen.find((one) => one?.withheld !== undefined)?.withheld
+  return withheld === undefined ? UNANSWERED : WITHHELD[withheld]
 }
 
 /** Whether the new version needs something that the old version does not need, and that isolation may withhold. */
@@ -66,6 +81,8 @@ export class Evidence {
   readonly repeated: Partial<Record<Phase, Round>> = {}
   readonly #controls: Record<Phase, number> = { reads: 0, writes: 0, rereads: 0, restarted: 0 }
   readonly #observed: Observed[] = []
+  /** The rounds of further processes of the later versions, which show whether a difference recurs with fresh replies. */
+  readonly #again: Observed[] = []
   readonly #plan: EvidencePlan
   readonly #isLegacy: boolean
 
@@ -80,6 +97,22 @@ export class Evidence {
 
   add(after: Moment, phase: Phase, round: Round): void {
     this.#observed.push({ after, phase, round, isConfirmed: false })
+  }
+
+  /** The old version has to run once more after such a round. */
+  addAgain(after: Moment, phase: Phase, round: Round): void {
+    this.#again.push({ after, phase, round, isConfirmed: false })
+    for (const one of this.#observed) if (one.after === after && one.phase === phase) one.isConfirmed = false
+  }
+
+  /** A response without calls of its own may depend on live data too, through a cache or an earlier write. */
+  get #hasLiveData(): boolean {
+    const rounds = [...Object.values(this.old).flat(), ...this.#observed.map(({ round }) => round)]
+    return rounds.some((round) => [...round.values()].some(({ reads }) => reads !== undefined))
+  }
+
+  #listAgain({ after, phase }: Observed): Observed[] {
+    return this.#again.filter((one) => one.after === after && one.phase === phase)
   }
 
   /** Notes that the old version has gone through these phases again. */
@@ -104,8 +137,10 @@ export class Evidence {
     const compared = { upgrade: new Set<Sample>(), rollback: new Set<Sample>() }
     const responses: Judgement['responses'] = []
     const gaps: Gap[] = []
+    const hasLiveData = this.#hasLiveData
     for (const observed of this.#observed) {
       const { after, phase, round, isConfirmed } = observed
+      const isPending = hasLiveData && !(isConfirmed && this.#listAgain(observed).length > 0)
       const comparison = this.#compareOnce(observed)
       if ('cause' in comparison) {
         for (const sample of round.keys()) gaps.push({ ...this.placeOf(sample), ...comparison })
@@ -117,7 +152,7 @@ export class Evidence {
         const excuse = this.#excuseFor(found, observed, samples)
         const judged = applyDeclarations(found, this.#plan.declared)
         const finding = excuse === undefined ? judged : excused(judged, excuse)
-        responses.push({ finding, phase, samples, isConfirmed, controls: this.#controls[phase] })
+        responses.push({ finding, phase, samples, isConfirmed, isPending, controls: this.#controls[phase] })
       }
     }
     const ignored = gaps
@@ -128,9 +163,24 @@ export class Evidence {
 
   #compareOnce(observed: Observed): Comparison | Why {
     const rounds = [observed.round, ...Object.values(this.old).flat(), ...Object.values(this.repeated)]
-    const sizes = rounds.map(({ size }) => size).join()
-    if (observed.cached?.sizes !== sizes) observed.cached = { sizes, comparison: this.#compare(observed) }
+    const sizes = [...rounds, ...this.#again.map(({ round }) => round)].map(({ size }) => size).join()
+    if (observed.cached?.sizes !== sizes) observed.cached = { sizes, comparison: this.#compareRecurring(observed) }
     return observed.cached.comparison
+  }
+
+  /** Leaves out the samples whose difference is missing from the first further round, or from any later one that has the sample. */
+  #compareRecurring(observed: Observed): Comparison | Why {
+    const first = this.#compare(observed, this.#observed)
+    if ('cause' in first) return first
+    const passing = this.#listAgain(observed).flatMap((again, at) => {
+      const second = this.#compare(again, this.#again)
+      const findings = 'cause' in second ? [] : second.findings
+      return first.findings.flatMap(({ finding: { kind }, samples }) => {
+        const shown = new Set(findings.flatMap((one) => (one.finding.kind === kind ? one.samples : [])))
+        return samples.filter((one) => !shown.has(one) && (at === 0 || again.round.has(one)))
+      })
+    })
+    return passing.length === 0 ? first : this.#compare(observed, this.#observed, passing)
   }
 
   /** Whether the new version refuses these requests as the rolled-back version does, for example because their rows are gone. */
@@ -171,19 +221,34 @@ export class Evidence {
     return first && second && noiseIn([first, second], this.#isLegacy)
   }
 
-  /** Returns a reason instead if the round follows writes that have left the two versions with different data. */
-  #compare({ after, phase, round }: Observed): Comparison | Why {
+  /**
+   * Returns a reason instead if the round follows writes that have left the two versions with different data.
+   * @param runs the list that has the round, and the writes before it
+   * @param passing the samples whose differences have not recurred
+   */
+  #compare(
+    { after, phase, round }: Observed,
+    runs: readonly Observed[],
+    passing: readonly Sample[] = []
+  ): Comparison | Why {
     const { next, rollback } = this.#plan
     const { links } = after === 'upgrade' ? next : rollback!
     const subtypes = links.flatMap(({ version, module }) => (module === null ? [version] : []))
     // The reads after a restart follow the writes of the new version, which the rollback has converted.
     const writer = phase === 'restarted' ? 'upgrade' : after
-    const written = this.#observed.find((one) => one.after === writer && one.phase === 'writes')
-    const writes = phase === 'reads' ? undefined : comparableWrites(this.old.writes[0]!, written!.round)
+    const written =
+      phase === 'writes' ? round : runs.findLast((one) => one.after === writer && one.phase === 'writes')?.round
+    const writes = phase === 'reads' ? undefined : comparableWrites(this.old.writes[0]!, written ?? new Map())
     if (phase !== 'writes' && writes?.isComplete === false) return DIVERGED
     const old = phase === 'restarted' ? [...this.old.rereads, ...this.old.restarted] : this.old[phase]
     const noise = writer === 'upgrade' ? this.#newNoise(phase === 'restarted' ? 'rereads' : phase) : undefined
-    const now = phase === 'writes' ? writes!.round : round
+    const comparable = phase === 'writes' ? writes!.round : round
+    const unsettled = new Set([...passing, ...(this.#hasLiveData ? findUnsettled(old, comparable) : [])])
+    const now = new Map([...comparable].filter(([sample]) => !unsettled.has(sample)))
+    const explain = (one: Sample): Why => {
+      if (unsettled.has(one)) return LIVE_DATA
+      return now.has(one) ? explainUnanswered(old[0]!.get(one), now.get(one)) : DIVERGED
+    }
     const comparesForms = after === 'upgrade' && this.#plan.declared.release !== undefined
     const followsWrites = phase === 'rereads' || phase === 'restarted'
     const otherReads = followsWrites ? this.old.reads : [...this.old.rereads, ...this.old.restarted]
@@ -196,7 +261,7 @@ export class Evidence {
     const compared = new Set(comparison.compared)
     const missed = [...round.keys()]
       .filter((one) => !compared.has(one) && old[0]?.has(one))
-      .map((one) => ({ ...this.placeOf(one), ...(now.has(one) ? UNANSWERED : DIVERGED) }))
+      .map((one) => ({ ...this.placeOf(one), ...explain(one) }))
     return { ...comparison, notCompared: [...comparison.notCompared, ...missed] }
   }
 }

@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
+import { MAX_PAYLOAD_BYTES } from '../../../base/encoding/call.ts'
 import { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { Headers } from '../../../base/http/message.ts'
 import { request } from '../../../base/http/node-http.ts'
@@ -16,6 +17,7 @@ import {
   readBody,
   valueIn
 } from '../../../base/http/recorded-request.ts'
+import { fingerprintOf } from '../../../peer/daemon/sampling/fingerprint.ts'
 import {
   isCall,
   isCondition,
@@ -24,8 +26,11 @@ import {
   type Sample,
   type SampledCall
 } from '../../../peer/daemon/sampling/samples.ts'
-import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
+import type { HostCall, ObjectProcess } from '../../../peer/process-protocol/host.ts'
+import type { CopyCalls } from '../fleet/copy-calls.ts'
+import type { Withheld } from '../fleet/fleet-access.ts'
 import { findHiddenFailure } from './hidden-failures.ts'
+import { condenseResult } from './large-values.ts'
 
 export interface Observation {
   /**
@@ -44,6 +49,14 @@ export interface Observation {
   cookies?: readonly string[]
   /** How the request has failed although its status is a success, such as 'to the same URL'. */
   hiddenFailure?: string | undefined
+  /** Why one of the request's own calls got no reply. The outcome is then `unknown`. */
+  withheld?: Withheld
+  /** Identifies the calls that live objects have responded to, if there were any. */
+  reads?: string
+  /** Whether the code has responded without waiting for all of its calls, as a quorum or a timeout of its own does. */
+  hasLeftCalls?: true
+  /** For the result of a call, the counterpart of its sample's fingerprint. */
+  fingerprint?: number
 }
 
 /** The responses of one process to one list of samples. */
@@ -53,19 +66,28 @@ export type Round = ReadonlyMap<Sample, Observation>
 export interface Target {
   process: Pick<ObjectProcess, 'call' | 'connect'>
   links: readonly { className: string; version: number }[]
-  /** Returns how often the code has tried to call another object. */
+  /** Returns how often the code has tried to call another object, apart from the calls that `calls` attributes to a request. */
   outwardCalls(): number
+  /** It is present if the object may read from the fleet. */
+  calls?: CopyCalls | undefined
   /** Throws if the rehearsal was stopped or the object's process has exited. */
   check(): void
 }
 
 const TIMEOUT_MS = 10_000
-const MAX_BODY_BYTES = 4 * 1024 * 1024
+/** A call that cannot be compared any more gets this long to return. Code that retries would otherwise wait for the timeout. */
+const GRACE_MS = 500
+const MAX_BODY_BYTES = MAX_PAYLOAD_BYTES
 const MAX_KEPT_BYTES = 64 * 1024 * 1024
+/** Larger bodies may fill only half of the room, so that a few downloads do not displace all pages. */
+const LARGE_BYTES = 1024 * 1024
 /** These statuses depend on the pace of the replay. */
 const PACED = new Set([408, 429])
 /** A caller would retry after these errors. */
 const RETRIED = new Set(['Unavailable', 'OutcomeUnknown', 'NotCommitted', 'DeadlineExceeded', 'WouldBlock'])
+
+/** A method that is slow at one version may well be fast at another. */
+const slowKeyOf = (sample: Sample): string => (isCall(sample) ? `${sample.method}@${sample.version}` : routeOf(sample))
 
 const pairsOf = ({ headersDistinct }: IncomingMessage): Headers =>
   Object.entries(headersDistinct).flatMap(([name, values = []]) => values.map((one): [string, string] => [name, one]))
@@ -80,7 +102,7 @@ export class Player {
   readonly #logins = new Map<string, Observation>()
   readonly #bodies = new Map<string, Buffer>()
   /** The routes that have timed out. Streams and long polls would otherwise use up the time of the rehearsal. */
-  readonly #slow = new Set<string>()
+  readonly #slow = new Map<string, Observation>()
   readonly #isLegacy: boolean
   #keptBytes = 0
   #calls = 0
@@ -107,17 +129,19 @@ export class Player {
       const seen = await this.#send(target, one)
       target.check()
       if (seen === undefined) continue
-      if (seen.status === 'DeadlineExceeded') this.#slow.add(routeOf(one))
-      round.set(one, target.outwardCalls() > outwardCalls ? { outcome: 'unknown', status: 'Unavailable' } : seen)
+      if (seen.status === 'DeadlineExceeded') this.#slow.set(slowKeyOf(one), seen)
+      const isDisturbed = target.outwardCalls() > outwardCalls && seen.withheld === undefined
+      round.set(one, isDisturbed ? { outcome: 'unknown', status: 'Unavailable' } : seen)
       if (!isCall(one) && this.logins.includes(one)) this.#logins.set(one.id, seen)
       progress?.((at + 1) / samples.length)
     }
     return round
   }
 
-  async #send({ process }: Target, sample: Sample): Promise<Observation | undefined> {
-    if (this.#slow.has(routeOf(sample))) return { outcome: 'unknown', status: 'DeadlineExceeded' }
-    if (isCall(sample)) return await this.#call(process, sample)
+  async #send({ process, calls }: Target, sample: Sample): Promise<Observation | undefined> {
+    const slow = this.#slow.get(slowKeyOf(sample))
+    if (slow !== undefined) return slow
+    if (isCall(sample)) return await (calls ? this.#callWithFleet(process, sample, calls) : this.#call(process, sample))
     if (!isReadingMethod(sample.method) || !sample.headers.some(isCondition)) return await this.#ask(process, sample)
     if (!this.#isLegacy) {
       const seen = await this.#ask(process, sample)
@@ -140,15 +164,40 @@ export class Player {
     )
   }
 
-  async #call(process: Target['process'], { version, method, args, callId }: SampledCall): Promise<Observation> {
-    const call = { version, method, args: Encoded.from(args), held: false, timeoutMs: TIMEOUT_MS }
+  async #callWithFleet(process: Target['process'], sample: SampledCall, calls: CopyCalls): Promise<Observation> {
+    const request = calls.begin()
+    const abandoned = new AbortController()
+    const { signal } = abandoned
+    let timer: NodeJS.Timeout | undefined
+    request.onWithheld = () => {
+      timer = setTimeout(() => abandoned.abort(), GRACE_MS)
+    }
+    const called = this.#call(process, sample, { position: request.position, signal })
+    const seen = await Promise.race([called, once(signal, 'abort').then(() => undefined)])
+    request.onWithheld = undefined
+    clearTimeout(timer)
+    const { withheld, reads, running } = request
+    if (withheld !== undefined)
+      return { outcome: 'unknown', status: signal.aborted ? 'DeadlineExceeded' : 'Unavailable', withheld }
+    if (reads.size + running === 0) return seen!
+    return { ...seen!, reads: [...reads].sort().join(), ...(running > 0 && { hasLeftCalls: true }) }
+  }
+
+  async #call(
+    process: Target['process'],
+    { version, method, args, callId = `rehearsal-${this.#calls++}` }: SampledCall,
+    more: Pick<HostCall, 'position' | 'signal'> = {}
+  ): Promise<Observation> {
+    const call = { ...more, version, method, args: Encoded.from(args), callId, held: false, timeoutMs: TIMEOUT_MS }
+    let result: Encoded
     try {
-      const { bytes } = await process.call({ ...call, callId: callId ?? `rehearsal-${this.#calls++}` })
-      return { outcome: 'success', status: 'a result', body: await this.#keep([Buffer.from(bytes)]) }
+      result = await process.call(call)
     } catch (error) {
       const { name } = error as Error
       return { outcome: RETRIED.has(name) ? 'unknown' : name === 'Disallowed' ? 'disallowed' : 'refusal', status: name }
     }
+    const body = await this.#keep([condenseResult(result)])
+    return { outcome: 'success', status: 'a result', body, fingerprint: fingerprintOf(result.bytes) }
   }
 
   async #request(
@@ -197,7 +246,8 @@ export class Player {
       if (length <= MAX_BODY_BYTES) kept.push(chunk)
     }
     const digest = hash.digest('hex')
-    if (!this.#bodies.has(digest) && length <= Math.min(MAX_BODY_BYTES, MAX_KEPT_BYTES - this.#keptBytes)) {
+    const roomBytes = (length > LARGE_BYTES ? MAX_KEPT_BYTES / 2 : MAX_KEPT_BYTES) - this.#keptBytes
+    if (!this.#bodies.has(digest) && length <= Math.min(MAX_BODY_BYTES, roomBytes)) {
       this.#bodies.set(digest, Buffer.concat(kept))
       this.#keptBytes += length
     }

@@ -4,7 +4,8 @@
  * 1. The old version gets the reads, the writes, and the reads again. What it serves in its share of the time is the sample.
  * 2. The new version gets the sample. If anything differs, the old version runs again at once, to show what differs anyway.
  * 3. The rolled-back version gets the sample. The new version's writes are rolled back too, and read once more.
- * 4. While a difference remains, the old version runs again.
+ * 4. If the copies have read from the fleet, a version that differs runs again, with fresh replies (SPEC Q48).
+ * 5. While a difference remains, the old version runs again.
  *
  * For a release from a service file, the values that the writes have stored are compared too (`stored-writes.ts`).
  *
@@ -23,7 +24,17 @@ import { isHostFailure, type Run } from '../stage.ts'
 import { compareStoredWrites, STORED_VALUES } from '../state/stored-writes.ts'
 import type { Written } from '../state/written-values.ts'
 import type { Steps } from '../steps.ts'
-import { DIVERGED, Evidence, type Judgement, LACKS_NEEDS, mayLackNeeds, mergePhases, type Phase } from './evidence.ts'
+import {
+  DIVERGED,
+  Evidence,
+  explainUnanswered,
+  type Judgement,
+  LACKS_NEEDS,
+  mayLackNeeds,
+  mergePhases,
+  type Phase
+} from './evidence.ts'
+import { NewVersionReads } from './new-version-reads.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
 import { RequestOutput } from './request-output.ts'
 
@@ -46,7 +57,13 @@ const SHRUNK: Why = { cause: 'time', reason: 'the sample was cut to fit the time
 const DECLARED: Why = { cause: 'scope', reason: 'upgrade.ts lists these writes in "changes"' }
 const UNSENT: Why = { cause: 'scope', reason: 'a request lacks a credential, or is for a version that is not served' }
 const NO_TIME: Why = { cause: 'time', reason: 'too little time was left' }
+const REFUSED: Why = { cause: 'scope', reason: 'the old version refused the reads on the copy' }
+const NOT_RECURRED: Why = {
+  cause: 'error',
+  reason: 'a difference may be due to live data, and could not be tried again'
+}
 const UNCONFIRMED = 'the old version did not run again, so the difference may be a time or a random value'
+const AT_NEW_VERSION = { ...ALL_RESPONSES, element: 'some reads at the new version' }
 export const AFTER_ROLLBACK = { ...ALL_RESPONSES, element: 'responses after the rollback' }
 
 /** Sends requests, and returns those that there was time for. @param share @default no limit */
@@ -54,10 +71,12 @@ type Send = (phase: Phase, samples: readonly Sample[], share?: number) => Promis
 type Script = (send: Send) => Promise<unknown>
 /** Lists what has been written to a state, or returns why that failed. */
 export type ListWritten = (directory: string) => Promise<Written | Why>
-/** `repeat` is the second run of the new version. */
-type Role = Moment | 'old' | 'repeat'
+/** `repeat` is the second run of the new version. The roles with `again` show whether a difference recurs. */
+type Role = Moment | 'old' | 'repeat' | `${Moment} again`
 
-const ACTIVITIES: Readonly<Record<Role, string>> = {
+const momentOf = (role: Role): Moment => (role.startsWith('rollback') ? 'rollback' : 'upgrade')
+
+const ACTIVITIES: Readonly<Record<Moment | 'old' | 'repeat', string>> = {
   old: 'replaying requests on the old version',
   upgrade: 'replaying requests on the new version',
   rollback: 'replaying requests after the rollback',
@@ -76,6 +95,7 @@ export class Replay {
   readonly #steps: Steps
   readonly #evidence: Evidence
   readonly #player: Player
+  readonly #newReads: NewVersionReads
   readonly #output = new RequestOutput()
   readonly #checkpoint: () => Promise<void>
   readonly #endsAt: number
@@ -103,6 +123,7 @@ export class Replay {
     this.#steps = steps
     this.#checkpoint = checkpoint
     this.#evidence = new Evidence(plan)
+    this.#newReads = new NewVersionReads(plan)
     this.#player = new Player([...reads, ...writes], credentials, !hasCurrentRules(declared))
     this.#endsAt = performance.now() + (limitMs ?? Number.POSITIVE_INFINITY)
     this.#reads = limitMs === undefined ? reads : interleave(reads)
@@ -160,14 +181,46 @@ export class Replay {
   /** Repeats the requests until no further run could explain a difference. */
   async settle(): Promise<void> {
     await this.#repeatWrites()
+    await this.#repeatDifferences()
     while (await this.#confirm()) await this.#repeatWrites()
+  }
+
+  /** Takes the same steps as before with new copies, and sends the reads that have differed several times. */
+  async #repeatDifferences(): Promise<void> {
+    const { snapshot, next, rollback } = this.#plan
+    const { stage } = this.#steps
+    const open = this.#evidence.judge().responses.filter(({ finding, isPending }) => finding.halts && isPending)
+    if (open.length === 0) return
+    const insist =
+      (script: Script): Script =>
+      (send) =>
+        script(async (phase, samples, share) => {
+          const sent = await send(phase, samples, share)
+          const differing = new Set(
+            open.flatMap((one) => (one.phase === phase && phase !== 'writes' ? one.samples : []))
+          )
+          for (let left = REPEATS; left > 0 && differing.size > 0; left--)
+            await send(phase, [...differing], SHARES.repeat)
+          return sent
+        })
+    const tryBoth = async (upgrade: Script, back: Script | undefined): Promise<void> => {
+      const from = await stage.newDirectory()
+      const directory = await stage.newDirectory()
+      const failure = await this.#try('upgrade again', { version: next, from: snapshot, directory: from }, upgrade)
+      if (failure === undefined && back !== undefined)
+        await this.#try('rollback again', { version: rollback!, from, directory }, insist(back))
+      for (const one of [from, directory]) await stage.remove(one)
+    }
+    const phases = open.flatMap(({ finding, phase }) => (finding.after === 'rollback' ? [phase] : []))
+    await tryBoth(insist(this.#sendSample), phases.includes(this.#lastPhase) ? this.#sendLastReads : undefined)
+    if (phases.some((one) => one !== this.#lastPhase)) await tryBoth(async () => undefined, this.#sendSample)
   }
 
   async #takeReference(): Promise<Why | undefined> {
     const begun = performance.now()
     const share = SHARES.sample / (this.#writes.length === 0 ? 1 : 3)
     const failure = await this.#tryOld(async (send) => {
-      this.#reads = await send('reads', this.#reads, share)
+      this.#reads = this.#withoutWithheld(await send('reads', this.#reads, share))
       if (this.#writes.length === 0) return
       this.#writes = await send('writes', this.#writes, share)
       await send('rereads', this.#reads)
@@ -179,6 +232,20 @@ export class Replay {
     this.#writes = []
     return undefined
   }
+
+  /** A read whose calls the old version could not make has nothing to be compared with, so no other version gets it. */
+  #withoutWithheld(reads: readonly Sample[]): Sample[] {
+    for (const [sample, seen] of this.#evidence.old.reads[0]!)
+      if (seen.withheld !== undefined) this.#unsent.set(sample, explainUnanswered(seen))
+    return reads.filter((one) => !this.#unsent.has(one))
+  }
+
+  /** The phase of the reads that follow the rollback of what the new version has served. */
+  get #lastPhase(): Phase {
+    return this.#writes.length > 0 ? 'restarted' : 'reads'
+  }
+
+  readonly #sendLastReads: Script = (send) => send(this.#lastPhase, this.#reads, SHARES.later)
 
   readonly #sendSample: Script = async (send) => {
     await send('reads', this.#reads, SHARES.later)
@@ -197,8 +264,7 @@ export class Replay {
     if (missed !== undefined || lacksTime()) return missed ?? NO_TIME
     // Even without writes, the new version may have converted the data that it has read.
     await this.#steps.stage.remove(directory)
-    const read: Script = (send) => send(hasWrites ? 'restarted' : 'reads', this.#reads, SHARES.later)
-    return await this.#try('rollback', { ...run, from }, read)
+    return await this.#try('rollback', { ...run, from }, this.#sendLastReads)
   }
 
   /** Runs the old version again if that may explain a difference. Returns whether it did so. */
@@ -267,7 +333,7 @@ export class Replay {
   }
 
   async #try(role: Exclude<Role, 'old'>, run: Run, script: Script): Promise<Why | undefined> {
-    const failure = await this.#steps.try(role === 'repeat' ? 'upgrade' : role, () => this.#serve(role, run, script))
+    const failure = await this.#steps.try(momentOf(role), () => this.#serve(role, run, script))
     if (role === 'upgrade') this.#steps.legs.upgrade.said = this.#steps.stage.said
     await this.#checkpoint()
     return failure
@@ -275,26 +341,30 @@ export class Replay {
 
   async #serve(role: Role, run: Run, script: Script): Promise<void> {
     const { stage } = this.#steps
-    const isControl = role === 'repeat' || (role === 'old' && this.#controls > 0)
-    this.#plan.activity?.(ACTIVITIES[isControl ? 'repeat' : role])
+    const after = momentOf(role)
+    const isControl = role === 'old' ? this.#controls > 0 : role !== after
+    this.#plan.activity?.(ACTIVITIES[isControl ? 'repeat' : role === 'old' ? role : after])
     const rounds: Map<Sample, Observation>[] = []
     const use = async (target: Target): Promise<void> => {
-      stage.begin(`requests ${role === 'old' ? 'before' : 'after'} the ${role === 'rollback' ? role : 'upgrade'}`)
+      stage.begin(`requests ${role === 'old' ? 'before' : 'after'} the ${after}`)
       await this.#player.play(target, this.#player.logins)
       await script(async (phase, samples, share) => {
         const round = new Map<Sample, Observation>()
         rounds.push(round)
         if (role === 'old') this.#evidence.old[phase].push(round)
-        else if (role !== 'repeat') this.#evidence.add(role, phase, round)
+        else if (role === after) this.#evidence.add(after, phase, round)
+        else if (role !== 'repeat') this.#evidence.addAgain(after, phase, round)
         else if (phase !== 'reads') this.#evidence.repeated[phase] = round
         const listen = (sample: Sample): void => {
           if (role === 'old') stage.onLine = this.#output.addOldLine
-          else if (role !== 'repeat') stage.onLine = this.#output.begin({ after: role, phase, sample, round })
+          else if (role === after) stage.onLine = this.#output.begin({ after, phase, sample, round })
         }
+        target.calls?.renewBudget(role === 'old' && !isControl && phase === 'reads')
         const count = await this.#fill(role, round, target, samples, listen, share)
         if (!isControl) for (const one of samples.slice(count)) this.#unsent.set(one, SHRUNK)
         return samples.slice(0, count)
       })
+      if (role === 'upgrade') await this.#readAtNewVersion(target, rounds.at(-1)!)
     }
     try {
       await stage.run({ ...run, use })
@@ -302,6 +372,19 @@ export class Replay {
       // The last requests of a dying process fail for that reason alone. Only a crash of a later version is evidence.
       if (role === 'old' || isHostFailure(error)) dropLastFailures(rounds)
       throw error
+    }
+  }
+
+  /** This comes last, so that whatever the new class caches or counts cannot change a response that is compared. */
+  async #readAtNewVersion(target: Target, lastReads: Round): Promise<void> {
+    const endsAt = performance.now() + SHARES.sample * this.#leftMs
+    const play = async (one: Sample): Promise<Observation | undefined> =>
+      (await this.#player.play(target, [one])).get(one)
+    target.calls?.renewBudget(false)
+    for (const [sample, { outcome }] of lastReads) {
+      if (outcome !== 'success' || !this.#newReads.isRepeatable(sample)) continue
+      if (performance.now() > endsAt) return void this.#gaps.push({ ...AT_NEW_VERSION, ...NO_TIME })
+      await this.#newReads.repeat(sample, play)
     }
   }
 
@@ -314,7 +397,7 @@ export class Replay {
     beforeEach: (sample: Sample) => void,
     share?: number
   ): Promise<number> {
-    const code = role === 'old' || role === 'rollback' ? 'old' : 'next'
+    const code = role === 'old' || momentOf(role) === 'rollback' ? 'old' : 'next'
     let spentMs = 0
     for (const [at, sample] of samples.entries()) {
       if (share !== undefined && spentMs > share * (this.#leftMs + spentMs)) return at
@@ -350,7 +433,10 @@ export class Replay {
     const { responses, compared, ignored } = judgement
     const isStrict = hasCurrentRules(this.#plan.declared)
     const unconfirmed = explainUnconfirmed(this.#hasFailedControl, unfinished)
-    const judged = responses.map((one) => {
+    const { pending = [], settled = [] } = Object.groupBy(responses, ({ finding, isPending }) =>
+      finding.halts && isPending ? 'pending' : 'settled'
+    )
+    const judged = settled.map((one) => {
       const { finding, isConfirmed } = one
       if (isConfirmed || !finding.halts || finding.kind === 'fails') return one
       return { ...one, finding: isStrict ? { ...finding, unconfirmed } : excused(finding, UNCONFIRMED) }
@@ -362,18 +448,34 @@ export class Replay {
       const calls = [...samples].filter(isCall).length
       return { calls, requests: samples.size - calls }
     }
+    const refused = reads!.filter((one) => this.#evidence.old.reads[0]!.get(one)?.outcome !== 'success')
+    const tested = [...compared.upgrade].filter((one) => !refused.includes(one))
+    const undecided = [
+      ...refused.map((one) => ({ ...this.#evidence.placeOf(one), ...REFUSED })),
+      ...pending.map(({ samples }) => ({ ...this.#evidence.placeOf(samples[0]!), ...NOT_RECURRED }))
+    ]
+    const repeated = this.#newReads.conclude()
     const stored = this.#judgeStored(unfinished)
     const storesOtherValues = stored.findings.some(({ halts }) => halts)
     return {
       firstFailure: this.#output.findFirstFailure(judged, storesOtherValues),
-      findings: [...mergePhases(judged), ...stored.findings],
-      compared: [...compared.upgrade].map((one) => this.#evidence.placeOf(one)),
+      findings: [...mergePhases(judged), ...repeated.findings, ...stored.findings],
+      compared: tested.map((one) => this.#evidence.placeOf(one)),
       // Of two gaps in one place that have the same cause, the first is shown.
-      gaps: [...judgement.gaps, ...this.#listMissed(judgement, unfinished), ...this.#gaps, ...stored.gaps],
+      gaps: [
+        judgement.gaps,
+        undecided,
+        this.#listMissed(judgement, unfinished),
+        repeated.gaps,
+        this.#gaps,
+        stored.gaps
+      ].flat(),
+      uncomparedReads: reads!.length > refused.length ? undefined : (this.#evidence.old.reads[0]?.size ?? 0),
       counts: {
         reads: reads!.length,
         writes: writes!.length,
-        refusedReads: countRefused(reads!, this.#evidence.old.reads),
+        refusedReads: refused.length,
+        ...(this.#newReads.count > 0 && { repeatedReads: this.#newReads.count }),
         refusedWrites: countRefused(writes!, this.#evidence.old.writes)
       },
       legs: { upgrade: countSent(compared.upgrade), rollback: countSent(compared.rollback) },
@@ -406,7 +508,8 @@ export const explainUnconfirmed = (hasFailed: boolean, unfinished: Why | undefin
 
 export interface Replayed extends Outcome {
   firstFailure: FirstFailure | undefined
-  counts: Pick<Compared, 'reads' | 'writes' | 'refusedReads' | 'refusedWrites'>
+  counts: Pick<Compared, 'reads' | 'writes' | 'refusedReads' | 'refusedWrites' | 'repeatedReads'>
+  uncomparedReads: number | undefined
   legs: Record<Moment, { calls: number; requests: number }>
   ignored: string[]
   lacking: string[]

@@ -109,6 +109,13 @@ function pageIn(bytes: Buffer, text: string): Page {
   return pages.get(bytes)!
 }
 
+/** Two texts can differ in their bytes and still mean the same, so only the digest of other bodies says that they differ. */
+const OPAQUE_TYPE = /^(image\/(?!svg)|audio\/|video\/|font\/|application\/(octet-stream|pdf|zip|gzip|x-tar|wasm))/i
+
+/** Whether `contentOf` can tell what a response means. */
+export const hasContent = ({ body, headers }: Observation): boolean =>
+  body!.bytes !== undefined || OPAQUE_TYPE.test(headers?.['content-type'] ?? '')
+
 /**
  * @param isLegacy whether to read pages as XML and all other text as lines, as release 0.3.0 did
  * @param old the content to compare with, so that both tables are read in the same way
@@ -117,6 +124,7 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   const { bytes = Buffer.of(), digest } = body!
   const structure = (value: unknown): Content => ({ format: 'structure', value })
   if (isCall(sample)) return structure(Encoded.from(bytes).value ?? null)
+  if (body!.bytes === undefined) return structure(`a large body with the SHA-256 ${digest}`)
   const type = headers?.['content-type']?.toLowerCase() ?? ''
   const isUnicode = isUtf8(bytes)
   const summary = `${bytes.length} bytes with the SHA-256 ${digest}`

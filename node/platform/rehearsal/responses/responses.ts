@@ -46,7 +46,7 @@ export interface Comparison {
 const UNSTEADY_STATUS: RouteGap = { cause: 'varies', reason: 'the status also varies without an upgrade' }
 const REWORDED: RouteGap = { element: 'error', cause: 'scope', reason: 'an upgrade may reword its error messages' }
 
-const describeSample = (sample: Sample, omitsVersion: boolean): string =>
+export const describeSample = (sample: Sample, omitsVersion: boolean): string =>
   isCall(sample)
     ? `${sample.method}(${shortened((Encoded.from(sample.args).value as unknown[]).map(keyOf).join(', '))})@${sample.version}`
     : `${sample.method} ${shortened(sample.target)}${omitsVersion ? '' : ` at version ${sample.version}`}`
@@ -81,6 +81,8 @@ function statusDifference(pair: Pair): Difference | undefined {
   if (now.outcome === 'disallowed') return { kind: 'disallowed', ...found }
   if (was!.outcome === 'success') return { kind: now.outcome === 'success' ? 'status' : 'fails', ...found }
   if (now.outcome === 'success') return { kind: 'succeeds', ...found }
+  // A copy lacks what the live object had when it served the call, so the error of the old version is no reference.
+  if (isCall(sample)) return undefined
   // The new version may well handle a request better that made the old version fail.
   if (was!.status.startsWith('5')) return undefined
   return { kind: now.status.startsWith('5') ? 'fails' : 'status', ...found }
@@ -164,6 +166,8 @@ export function comparableWrites(old: Round, now: Round): { round: Round; isComp
   for (const [sample, was] of old) {
     const seen = now.get(sample)
     if (seen !== undefined) round.set(sample, seen)
+    // A write that was cut off at one of its calls has had only some of its effects, and each version may have had others.
+    if ((was.withheld ?? seen?.withheld) !== undefined) return { round, isComplete: false }
     const hasFailed = seen?.outcome === 'refusal' || seen?.outcome === 'broken'
     const isAlike = seen?.outcome === was.outcome && was.status !== 'DeadlineExceeded'
     if (!isAlike && !(hasFailed && was.outcome !== 'unknown')) return { round, isComplete: false }

@@ -4,7 +4,7 @@ import type { Sample } from '../../../peer/daemon/sampling/samples.ts'
 import type { FindingKind } from '../findings.ts'
 import type { Observation } from '../replay/player.ts'
 import type { Gap } from '../report.ts'
-import { type Content, contentOf, headerValuesOf } from './content.ts'
+import { type Content, contentOf, hasContent, headerValuesOf } from './content.ts'
 import {
   type Columns,
   canonicalText,
@@ -94,7 +94,7 @@ function isSorted(column: readonly unknown[], direction: number): boolean {
 /** Rounds a key if it is that of a double. */
 const roundKey = (key: string): string => (String(Number(key)) === key ? roundedKey(Number(key)) : key)
 
-const isKept = ({ old, now }: Pair): boolean => old[0]!.body!.bytes !== undefined && now.body!.bytes !== undefined
+const isKept = ({ old, now }: Pair): boolean => hasContent(old[0]!) && hasContent(now)
 const successesIn = (runs: readonly Observation[]): Observation[] => runs.filter(({ outcome }) => outcome === 'success')
 const hasOneBody = (runs: readonly Observation[]): boolean =>
   runs.every(({ body }) => body!.digest === runs[0]!.body!.digest)
@@ -227,7 +227,7 @@ export class RouteComparison {
 
   /** Returns the old version's first body, and then the distinct bodies of its other runs. */
   #contentsOf(sample: Sample, runs: readonly Observation[]): Content[] {
-    const [first, ...others] = successesIn(runs).filter(({ body }) => body!.bytes !== undefined)
+    const [first, ...others] = successesIn(runs).filter(hasContent)
     const distinct = new Map(others.map((one) => [one.body!.digest, one]))
     return first === undefined ? [] : [first, ...distinct.values()].map((one) => this.#contentOf(sample, one))
   }

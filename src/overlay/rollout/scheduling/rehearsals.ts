@@ -345,6 +345,8 @@ export class Rehearsals {
       const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
       if (peer === this.#context.self || result?.compared === undefined || result.isPartial) return []
       if (!needsRequests) return result.scope === 'conversions' ? [] : result.version
+      // Another peer's reads may be comparable. A peer that had no reads still counts, or all peers of an idle fleet would rehearse.
+      if ((result.uncomparedReads ?? 0) > 0) return []
       return result.scope === 'all' && !first.includes(peer) ? result.version : []
     })
   }

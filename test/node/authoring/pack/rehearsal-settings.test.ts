@@ -55,6 +55,11 @@ export default defineUpgrade({ version: 2, description: 'sets',
     assert.deepEqual([await peersOf(path), await peersOf(out)], ['canaries', undefined])
   })
 
+  it('Q49: may declare a change of the reads at the new version, for a method that exists', async () => {
+    await packSecond(true, "changes: ['contains@2']")
+    await assert.rejects(packSecond(true, "changes: ['missing@2']"), { code: 'Malformed' })
+  })
+
   it("follow the author's choice", async () => {
     assert.equal(await peersOf(await packSecond(true, "rehearse: 'none'")), 'none')
     assert.equal(await peersOf(await packSecond(false, "rehearse: 'all'")), 'all')

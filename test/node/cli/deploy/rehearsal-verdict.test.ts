@@ -4,6 +4,7 @@ import { formatEvidence, summarizeRollout } from '../../../../node/cli/deploy/de
 import {
   describeHalts,
   describeRehearsals,
+  noteUncalledCode,
   warnOfMissingGuards,
   warnOfMissingSpace
 } from '../../../../node/cli/deploy/rehearsal-verdict.ts'
@@ -46,9 +47,30 @@ describe('the rehearsals in the verdict of deploy', () => {
   })
 
   it('claims no check if no peer has compared anything, or has rehearsed at all', () => {
-    assert.match(summary([{ skipped: ['no space'] }]).join('\n'), /^not checked: the data, .*; no space$/)
+    assert.match(summary([{ skipped: ['no space'] }]).join('\n'), /^not checked: the data of IntSet, .*; no space$/)
     assert.match(summary([undefined]).join('\n'), /^not checked: .*no peer reports a rehearsal$/)
     assert.match(summary([undefined], definitionWith({ rehearse: { peers: 'none' } })).join(), /rehearse: 'none'/)
+  })
+
+  it('Q48: names a class of which no read was compared, however little room there is', () => {
+    const uncompared = { compared: '3 entries', uncomparedReads: 85, skipped: ['get, because it was refused'] }
+    assert.match(
+      summary([uncompared], definitionWith(), 0).at(-1)!,
+      /no rehearsal has compared a read of IntSet \(85 .*refused$/
+    )
+    assert.doesNotMatch(summary([uncompared, { compared: '2 reads, 3 entries' }]).join(), /warning/)
+    assert.match(
+      summary([{ compared: '3 rows', skipped: ['responses, because x'] }])[1]!,
+      /responses of IntSet, because x/
+    )
+  })
+
+  it('Q49: says if the calls on the canaries have not reached the new code', () => {
+    const canary = { object: 'IntSet', version: 2, peers: [], served: 9, unreported: 0, required: null, text: '' }
+    const notes = (more: object): string[] =>
+      noteUncalledCode({ ...statusWith([]), canaries: [{ ...canary, ...more }] }, 2)
+    assert.match(notes({ isNewCodeUncalled: true }).join(), /^no call at version 2 of IntSet/)
+    assert.deepEqual(notes({}), [])
   })
 
   it('keeps to its room however much the peers report, and counts what it leaves out', () => {

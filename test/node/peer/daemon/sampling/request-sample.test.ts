@@ -3,6 +3,7 @@ import { Encoded } from '../../../../../node/base/encoding/encoded-value.ts'
 import type { RequestHead, ResponseHead } from '../../../../../node/base/http/framing.ts'
 import type { RecordedRequest } from '../../../../../node/base/http/recorded-request.ts'
 import { sampleCall } from '../../../../../node/peer/daemon/sampling/call-sampling.ts'
+import { fingerprintOf } from '../../../../../node/peer/daemon/sampling/fingerprint.ts'
 import { tapRequest } from '../../../../../node/peer/daemon/sampling/proxy-sampling.ts'
 import { MAX_READS, MAX_WRITES, RequestSample } from '../../../../../node/peer/daemon/sampling/request-sample.ts'
 import type { LineageVersion } from '../../../../../src/upgrade/version-schema.ts'
@@ -112,9 +113,21 @@ describe('sampling calls', () => {
     await call(sample, 'get', ['b'], new Error('it threw'))
     await call(sample, 'put', ['a', 1])
     const sampled = (method: string, args: unknown[]) => [
-      { ...SHOP, method, args: new Uint8Array(Encoded.of(args).bytes), callId: 'id' }
+      {
+        ...SHOP,
+        method,
+        args: new Uint8Array(Encoded.of(args).bytes),
+        callId: 'id',
+        fingerprint: fingerprintOf(Encoded.of(null).bytes)
+      }
     ]
     assert.deepEqual([sample.reads(0), writes.samples], [sampled('get', ['a']), sampled('put', ['a', 1])])
+  })
+
+  it('takes a read with a large result', async () => {
+    const sample = new RequestSample()
+    await call(sample, 'get', ['a'], new Uint8Array(3 * 1024 * 1024))
+    assert.equal(sample.reads(0).length, 1)
   })
 
   it("takes the whole requests of another peer's proxy, but no event stream", async () => {

@@ -42,6 +42,6 @@ describe('upstart deploy, with a version that needs the network to start', funct
   it('goes on otherwise, and says what was not compared', async () => {
     const said = await site!.upstart('deploy journal')
     assert.match(said, /^checked: .*2 rows, with the rollback/m)
-    assert.match(said, /^not checked: .*responses, because the upgrade failed/m)
+    assert.match(said, /^not checked: .*responses of \w+, because the upgrade failed/m)
   })
 })

@@ -31,7 +31,7 @@ export default class Shop {
 
 const AUDIT = `
 export default class Audit {
-  static methods = { record: { kind: 'observer', concurrent: true }, senders: 'observer' }
+  static methods = { record: { kind: 'mutator', concurrent: true }, senders: 'observer' }
   seen = new Set()
   record(sender) { this.seen.add(sender) }
   senders() { return [...this.seen] }
@@ -111,7 +111,7 @@ describe('a rehearsal of a service with side effects', function () {
     assert.deepEqual([version, failed], [1, []])
   })
 
-  it('reaches neither the mail server, nor the socket of the host, nor another object', async () => {
+  it('reaches neither the mail server, nor the socket of the host, nor a mutator of another object', async () => {
     assert.deepEqual([await call('notify'), await call('audit')], ['v1 sent sent', 'sent'])
     writeFileSync(site.at('shared', 'gate'), 'open')
     await using traffic = new Traffic(() => call('order'), 100)
@@ -121,7 +121,7 @@ describe('a rehearsal of a service with side effects', function () {
     // The examples and the gaps show that both versions have tried all three.
     const details = await site.upstart('findings --data a')
     for (const version of ['v1', 'v2']) assert.ok(details.includes(`${version} ECONNREFUSED ENOENT`), details)
-    assert.match(skipped.join('\n'), /because requests .* a call to another object/)
+    assert.match(skipped.join('\n'), /because the code calls a mutator of another object/)
     const live = [await call('sender')]
     assert.deepEqual([level, [...mailed], [...queued], await call('senders', 'Audit')], ['responses', live, live, live])
   })

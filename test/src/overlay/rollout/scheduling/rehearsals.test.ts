@@ -275,7 +275,8 @@ describe('a peer that rehearses before it upgrades', () => {
 
   for (const [what, result] of [
     ['has no sandbox', { scope: 'conversions' }],
-    ['has compared nothing', { compared: undefined }]
+    ['has compared nothing', { compared: undefined }],
+    ['has compared none of its reads', { uncomparedReads: 85 }]
   ] as const)
     it(`rehearses in the place of a canary that ${what}`, () => {
       const peer = new RehearsingPeer()
