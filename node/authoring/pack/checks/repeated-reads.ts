@@ -6,9 +6,6 @@ import { listOwnMethods } from '../../../../src/versions/form-methods.ts'
 import type { ClassInForce } from '../rollback/former-code.ts'
 import { readSignatures, type Signatures } from './signatures.ts'
 
-/** The types of each version are read from its bundle, which must not slow down the packing of a long history. */
-const MAX_VERSIONS = 8
-
 /** Whether every value of the type `given` is known to have the type `wanted`. An unknown type may stand for anything, so it never fits. */
 function fits(given: ValueType, wanted: ValueType): boolean {
   if (given.kind === 'unknown' || wanted.kind === 'unknown') return false
@@ -40,12 +37,13 @@ export function acceptsArguments(next: Signature | undefined, old: Signature | u
 }
 
 /**
- * Returns, for each earlier version, the observers whose calls the new version accepts too.
+ * Returns, for each of these earlier versions, the observers whose calls the new version accepts too.
  * @param lineage the earlier versions of the class, newest first
  * @param paths their upgrade files. A version whose bundle is missing is left out.
  */
 export async function listRepeatedReads(
   next: { interface: Interface; signatures: Signatures },
+  versions: readonly number[],
   lineage: readonly ClassInForce[],
   paths: readonly string[]
 ): Promise<Record<string, string[]>> {
@@ -53,7 +51,7 @@ export async function listRepeatedReads(
   const observers = listOwnMethods(next.interface.methods).filter((one) => isObserver(next.interface, one))
   const typed = observers.filter((one) => next.signatures.has(one))
   const repeated: Record<string, string[]> = {}
-  for (const packed of lineage.slice(0, MAX_VERSIONS)) {
+  for (const packed of lineage.filter(({ entry }) => versions.includes(entry.content.version))) {
     const shared = typed.filter((one) => isObserver(packed.upgrade.interface, one))
     if (shared.length === 0) continue
     const old = await readSignatures(packed, lineage, paths).catch((error: unknown) => {

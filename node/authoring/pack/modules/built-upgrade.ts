@@ -48,6 +48,7 @@ import {
   findObstacle,
   forwardingText,
   listOlderVersions,
+  listServedByOldClass,
   runsReplicatedClass,
   type ServedVersion
 } from './old-clients.ts'
@@ -169,26 +170,46 @@ export async function buildUpgrade(
   }
   const whole = derived.length === 0 ? found : await withDerived(directory, found, derived)
   const oldClients = await listOldClients(whole, earlier, obstacles, { files, retired })
-  return { ...whole, oldClients, repeatedReads: await mapRepeatedReads(whole, earlier, types, files) }
+  return { ...whole, oldClients, repeatedReads: await mapRepeatedReads(whole, earlier, types, { files, retired }) }
 }
 
 async function mapRepeatedReads(
   { classes, declared }: BuiltUpgrade,
   earlier: Earlier,
   types: BundledTypes,
-  files: readonly string[]
+  history: { files: readonly string[]; retired: number }
 ): Promise<Map<string, Record<string, string[]>>> {
   const repeated = new Map<string, Record<string, string[]>>()
-  for (const { to, object } of classes) {
+  for (const one of classes) {
+    const { to, object } = one
     const lineage = earlier.get(to)?.lineage
     if (lineage === undefined) continue
+    const versions = await listServedByOldClass(listServed(one, declared, lineage, history), history.retired)
+    if (versions.length === 0) continue
     const signatures = parseSignatures(types.files.get(typesFile(to)), to)
-    repeated.set(
-      to,
-      await listRepeatedReads({ interface: declared.get(object)!.interface, signatures }, lineage, files)
-    )
+    const next = { interface: declared.get(object)!.interface, signatures }
+    repeated.set(to, await listRepeatedReads(next, versions, lineage, history.files))
   }
   return repeated
+}
+
+/** Lists the older versions of a class with their past adapters, newest first. */
+function listServed(
+  { object, past }: ClassDefinition,
+  declared: Declared,
+  lineage: readonly ClassInForce[],
+  { files, retired }: { files: readonly string[]; retired: number }
+): ServedVersion[] {
+  if (past === null) return []
+  const adapter = declared.get(past)
+  const previous: ServedVersion = {
+    version: lineage[0]!.entry.content.version,
+    past: adapter === undefined ? 'subtype' : { module: past, interface: adapter.interface },
+    delegate: declared.get(object)!.interface,
+    readStatics: async () => adapter!.statics,
+    readSameAs: async () => declared.get(object)!.statics.sameAs ?? []
+  }
+  return [previous, ...listOlderVersions(lineage, files, retired)]
 }
 
 /** @param obstacles for each class, why the clients of its previous version cannot run the new code */
@@ -199,18 +220,11 @@ async function listOldClients(
   { files, retired }: { files: readonly string[]; retired: number }
 ): Promise<string[]> {
   const sentences: string[] = []
-  for (const { to, object, past } of classes) {
+  for (const one of classes) {
+    const { to } = one
     const lineage = earlier.get(to)?.lineage
-    if (lineage === undefined || past === null) continue
-    const adapter = declared.get(past)
-    const previous: ServedVersion = {
-      version: lineage[0]!.entry.content.version,
-      past: adapter === undefined ? 'subtype' : { module: past, interface: adapter.interface },
-      delegate: declared.get(object)!.interface,
-      readStatics: async () => adapter!.statics,
-      readSameAs: async () => declared.get(object)!.statics.sameAs ?? []
-    }
-    const older = [previous, ...listOlderVersions(lineage, files, retired)]
+    if (lineage === undefined) continue
+    const older = listServed(one, declared, lineage, { files, retired })
     const sentence = await describeOldClients(to, older, { retired, obstacle: obstacles.get(to) })
     if (sentence !== undefined) sentences.push(sentence)
   }

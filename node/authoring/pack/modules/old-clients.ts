@@ -5,6 +5,7 @@
  * for this, because sources that were written for release 0.4.0 may rely on their old clients keeping the old code.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { Refusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import type { ClassDefinition } from '../../../../src/upgrade/define.ts'
 import type { Interface, Simulation } from '../../../../src/upgrade/manifest.ts'
@@ -121,6 +122,29 @@ export const listOlderVersions = (
 async function listLeftBehind(served: readonly ServedVersion[]): Promise<number[]> {
   const bypassing = await served[0]!.readSameAs()
   return served.map(({ version }) => version).filter((version) => !bypassing.includes(version))
+}
+
+/** Each version is read from its bundle, which must not slow down the packing of a long history. */
+const MAX_REPEATED_VERSIONS = 8
+
+/**
+ * Lists the versions whose calls reach an old class with their arguments unchanged. A hand-written adapter ends the list. It runs the
+ * new class anyway, and the arguments that it translates may have the same types and another meaning.
+ * @param older the older versions, newest first
+ */
+export async function listServedByOldClass(older: readonly ServedVersion[], retired: number): Promise<number[]> {
+  const versions: number[] = []
+  for (const one of older.slice(0, MAX_REPEATED_VERSIONS)) {
+    if (one.version <= retired) break
+    // A version whose bundle is missing cannot be classified.
+    const handling = await findHandling(one).catch((error: unknown): Handling => {
+      if (error instanceof Refusal) return 'translates'
+      throw error
+    })
+    if (handling === 'translates') break
+    if (handling === 'runs its class' || versions.length > 0) versions.push(one.version)
+  }
+  return versions
 }
 
 /**

@@ -38,13 +38,8 @@ export class NewVersionReads {
     return this.#returned.length + this.#thrown.length
   }
 
-  /** Whether the new version accepts the call, and has not already served it without an adapter. */
   isRepeatable(sample: Sample): sample is SampledCall {
-    const { next, declared } = this.#plan
-    if (!isCall(sample) || declared.repeatedReads?.[sample.version]?.includes(sample.method) !== true) return false
-    return next.links.some(
-      ({ role, version, module }) => role === 'past' && version >= sample.version && module !== null
-    )
+    return isCall(sample) && this.#plan.declared.repeatedReads?.[sample.version]?.includes(sample.method) === true
   }
 
   /** @param read a read that has succeeded on the copy which `play` calls */

@@ -25,11 +25,13 @@ describe('the settings for rehearsals in a bundle', function () {
   })
   after(() => removeDirectory(directory))
 
-  async function peersOf(path: string) {
+  const peersOf = async (path: string) => (await settingsOf(path, 'IntSet')).peers
+
+  async function settingsOf(path: string, className: string) {
     const file = await openUpgradeFile(path)
     const code = newPath()
     await unpackBundle(file.bundle(), code, file.envelope.content.bundle).finally(() => file.close())
-    return (await readRehearsalSettings(code, 'IntSet')).peers
+    return await readRehearsalSettings(code, className)
   }
 
   async function packSecond(isRehearsed: boolean, choice = ''): Promise<string> {
@@ -42,7 +44,15 @@ export default defineUpgrade({ version: 2, description: 'sets',
 `
     const source = await writeSources(newPath(), { ...INT_SET, 'upgrade.ts': definition })
     const out = `${newPath()}.upgrade`
-    await packWithRollback({ ...init, source, parents: [first.envelope], files, isRehearsed, out })
+    await packWithRollback({
+      ...init,
+      source,
+      parents: [first.envelope],
+      files,
+      isRehearsed,
+      out,
+      verify: async () => undefined
+    })
     return out
   }
 
@@ -58,6 +68,28 @@ export default defineUpgrade({ version: 2, description: 'sets',
   it('Q49: may declare a change of the reads at the new version, for a method that exists', async () => {
     await packSecond(true, "changes: ['contains@2']")
     await assert.rejects(packSecond(true, "changes: ['missing@2']"), { code: 'Malformed' })
+  })
+
+  it('Q49: list the reads of a class with a form, but none that a hand-written adapter translates', async () => {
+    const listed = async (example: string, className: string): Promise<unknown> => {
+      const source = (version: string): string => join(import.meta.dirname, '../../../../examples', example, version)
+      const files = [`${newPath()}.upgrade`]
+      await packWithRollback({ ...init, source: source('v1'), parents: [], out: files[0]! })
+      const first = await openUpgradeFile(files[0]!)
+      await first.close()
+      const out = `${newPath()}.upgrade`
+      await packWithRollback({
+        ...init,
+        source: source('v2'),
+        parents: [first.envelope],
+        files,
+        isRehearsed: true,
+        out
+      })
+      return (await settingsOf(out, className)).repeatedReads
+    }
+    assert.deepEqual(await listed('box-office', 'BoxOffice'), { 1: ['order'] })
+    assert.equal(await listed('dhash', 'DHash'), undefined)
   })
 
   it("follow the author's choice", async () => {
