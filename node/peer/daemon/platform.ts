@@ -3,6 +3,7 @@
  * Every peer has the whole platform. `node/platform/daemon.ts` implements this interface.
  */
 
+import type { GroupMember } from '../../../src/versions/author-api.ts'
 import type { Call } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import type { Candidate, Router } from '../calls/router.ts'
@@ -32,6 +33,8 @@ export interface DirectCalls {
   }): Pick<Router, 'route'>
   /** Makes one attempt to call a peer, which may be this one. Rejects with CallError. */
   send(candidate: Candidate, call: Call): Promise<Encoded>
+  /** Returns what `context.hosts` would return now, by the name of the class. */
+  listHosts(): Map<string, GroupMember[]>
 }
 
 export interface Platform {

@@ -1,4 +1,5 @@
 /** Runs the versions of one object on copies of its state, through the same driver as a peer's upgrade. */
+
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
@@ -189,6 +190,7 @@ export class Stage {
     const isolated = isolatedOutward(this.log)
     const calls = fleet && new CopyCalls(fleet, this.startsWithFleet)
     const members: Outward['members'] = () => fleet?.members ?? []
+    const hosts: Outward['hosts'] = (className) => fleet?.hosts.get(className) ?? []
     const call: Outward['call'] = (one) => {
       this.outwardCalls += 1
       return (calls ?? isolated).call(one)
@@ -201,7 +203,7 @@ export class Stage {
     }
     if (from !== undefined) await copyDisposable(from, directory)
     this.earlierNames.set(steps.start, nameEarlierStart(version))
-    await this.#withTrial({ version, directory, from }, { ...isolated, call, members }, steps, async (trial) => {
+    await this.#withTrial({ version, directory, from }, { ...isolated, call, members, hosts }, steps, async (trial) => {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()

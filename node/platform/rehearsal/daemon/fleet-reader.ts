@@ -1,4 +1,5 @@
 /** Sends the calls of a rehearsal's copies to the live objects of the fleet (SPEC Q48). */
+
 import { randomUUID } from 'node:crypto'
 import { CallError } from '../../../../src/errors.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
@@ -49,6 +50,7 @@ export interface FleetReaderInit {
  */
 export class FleetReader implements FleetAccess {
   readonly members: GroupMember[]
+  readonly hosts: FleetAccess['hosts']
   readonly #init: FleetReaderInit
   readonly #router: Pick<Router, 'route'>
   readonly #timeouts = new Map<string, number>()
@@ -60,6 +62,7 @@ export class FleetReader implements FleetAccess {
   constructor(init: FleetReaderInit) {
     this.#init = init
     this.members = init.core.members()
+    this.hosts = init.calls.listHosts()
     this.#router = init.calls.createRouter({
       candidates: (found, className, version) => this.#adjust(found, className, version),
       attempt: (candidate, call) => this.#attempt(candidate, call)

@@ -323,7 +323,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   child.send({
     mayEndEarly,
     lacksDatabase,
-    members: fleet?.members,
+    peers: fleet && { members: fleet.members, hosts: fleet.hosts },
     host: adaptHost(host),
     plan: { ...plan, limitMs: leftMs }
   })

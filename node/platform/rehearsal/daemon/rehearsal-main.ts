@@ -42,8 +42,8 @@ export interface RehearsalJob {
     | 'database'
     | 'fleet'
   >
-  /** The roster, if the copies may read from the fleet. */
-  members?: FleetAccess['members'] | undefined
+  /** It is set if the copies may read from the fleet. */
+  peers?: Omit<FleetAccess, 'read'> | undefined
   /** Whether a decisive finding ends the rehearsal. @default false */
   mayEndEarly?: boolean | undefined
   /** Whether the release declares a database, of which this rehearsal has no copy. @default false */
@@ -90,7 +90,7 @@ const activity = (text: string): void => respond({ activity: text })
 
 async function rehearse(job: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
   const isolated = isolate(job.host, listNeeds(job.plan), currentOf(job.plan.next).module!)
-  const fleet = job.members && { members: job.members, read: readFleet }
+  const fleet = job.peers && { ...job.peers, read: readFleet }
   const hooks = { signal, collectWrites, fleet, interim: (interim: RehearsalReport) => respond({ interim }) }
   try {
     return await rehearseFiles(job, isolated, { ...hooks, database: job.lacksDatabase ? 'absent' : undefined })

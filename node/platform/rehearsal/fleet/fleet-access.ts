@@ -1,4 +1,5 @@
 /** The interface through which the copies of a rehearsal read from the fleet (SPEC Q48). Requests and replies are plain data. */
+
 import type { GroupMember } from '../../../../src/versions/author-api.ts'
 import type { Call, Target } from '../../../base/encoding/call.ts'
 import type { Why } from '../coverage.ts'
@@ -34,6 +35,8 @@ export type FleetReply =
 export interface FleetAccess {
   /** The roster at the start of the rehearsal. It never changes, so that all versions see the same one. */
   members: GroupMember[]
+  /** The hosts of each class at the same moment. */
+  hosts: ReadonlyMap<string, GroupMember[]>
   /** Never rejects. */
   read(request: FleetRequest): Promise<FleetReply>
 }

@@ -1,4 +1,5 @@
 /** What the daemon sends to live objects for a rehearsal. The other peer is a fake. */
+
 import assert from 'node:assert/strict'
 import type { Call } from '../../../../../node/base/encoding/call.ts'
 import { Encoded } from '../../../../../node/base/encoding/encoded-value.ts'
@@ -34,6 +35,7 @@ function setUp(error?: CallError) {
             version
           )
       }),
+    listHosts: () => new Map(),
     send: (_, call) => {
       sent.push(call)
       return error === undefined ? Promise.resolve(Encoded.of(null)) : Promise.reject(error)

@@ -1,4 +1,5 @@
 /** Rehearsals of a sharded file store on real peers. One upgrade changes several classes, so that one roll-out shows all verdicts. */
+
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -24,22 +25,23 @@ export default class ${name} {
   static methods = { put: { kind: 'mutator', concurrent: true }, get: { kind: 'observer', concurrent: true }, touch: { kind: 'observer', concurrent: true }, note: 'mutator' }
   static calls = { Chunks: 1 }
   constructor(context) { this.context = context }
-  #chunks(number, shift) {
-    const members = this.context.members()
-    return this.context.object('Chunks', { to: { peer: members[(number + shift) % members.length].peer } })
+  async #call(number, shift, method, args) {
+    const members = new Set(this.context.members().map(({ peer }) => peer))
+    const hosts = (await this.context.hosts('Chunks')).filter(({ peer }) => members.has(peer))
+    return await this.context.call('Chunks', method, args, { to: { peer: hosts[(number + shift) % hosts.length].peer } })
   }
   note(name, size) { this.context.state.put('size/' + name, size) }
   async put(name, bytes) {
     for (let at = 0; at * CHUNK < bytes.length; at++)
-      await this.#chunks(at, ${shifts[0]}).store(name + '/' + at, bytes.slice(at * CHUNK, (at + 1) * CHUNK))
+      await this.#call(at, ${shifts[0]}, 'store', [name + '/' + at, bytes.slice(at * CHUNK, (at + 1) * CHUNK)])
     await this.context.self.note(name, bytes.length)
   }
-  async touch() { await this.#chunks(0, 0).store('touched', new Uint8Array(1)).catch(() => null) }
+  async touch() { await this.#call(0, 0, 'store', ['touched', new Uint8Array(1)]).catch(() => null) }
   async get(name) {
     const bytes = new Uint8Array(this.context.state.get('size/' + name))
     for (let at = 0; at * CHUNK < bytes.length; at++) {
       let chunk = null
-      for (const shift of ${JSON.stringify(shifts)}) chunk ??= await this.#chunks(at, shift).fetch(name + '/' + at)
+      for (const shift of ${JSON.stringify(shifts)}) chunk ??= await this.#call(at, shift, 'fetch', [name + '/' + at])
       if (chunk === null) throw new Error('a chunk is missing')
       bytes.set(chunk.subarray(0, bytes.length - at * CHUNK), at * CHUNK)
     }
