@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { acceptsArguments } from '../../../../node/authoring/pack/checks/repeated-reads.ts'
-import { signaturesIn } from '../../../../node/authoring/types/method-types.ts'
+import { signaturesIn } from '../../../../node/base/types/method-types.ts'
 
 const signatureOf = (parameters: string) => signaturesIn(`export interface A { get(${parameters}): void }`, 'A')['get']
 
