@@ -134,7 +134,9 @@ export class ChainCode {
         const parameters = Array.from({ length: this.#classOf(planned).prototype[name]?.length ?? 0 }, (_, at) => {
           return { name: `argument${at + 1}`, type: UNKNOWN, isOptional: false }
         })
-        return { name, kind: upgrade.interface.methods[name]!.kind, ...(signature ?? { parameters, result: UNKNOWN }) }
+        // The length of a function leaves out the parameters that have a default.
+        const untyped = { parameters, result: UNKNOWN, rest: { name: 'argument', type: UNKNOWN, isOptional: true } }
+        return { name, kind: upgrade.interface.methods[name]!.kind, ...(signature ?? untyped) }
       })
       const skipping = ways.map(([from]) => versions.findIndex((one) => one.version === from))
       const reachedFrom = level === 0 ? [] : [level - 1, ...skipping]

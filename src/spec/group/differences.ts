@@ -62,9 +62,3 @@ export const isWithin = (spots: readonly Spot[], { call, path }: Spot): boolean 
 
 export const includesSpot = (spots: readonly Spot[], { call, path }: Spot): boolean =>
   spots.some((one) => one.call === call && one.path === path)
-
-/** Returns the strings, numbers and other values inside a value. */
-export function listLeaves(value: unknown): unknown[] {
-  if (Array.isArray(value)) return value.flatMap(listLeaves)
-  return isRecord(value) ? Object.values(value).flatMap(listLeaves) : [value]
-}

@@ -4,8 +4,7 @@
  */
 import type { Generator } from '../../prng.ts'
 import type { ChainMethod } from '../invisibility/paired-histories.ts'
-import { misfitOf } from '../invisibility/value-types.ts'
-import { listLeaves } from './differences.ts'
+import { listLeaves, misfitOf } from '../invisibility/value-types.ts'
 import {
   type ClientCall,
   type Fault,

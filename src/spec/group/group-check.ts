@@ -2,7 +2,8 @@
 import { getOrInsert } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
-import { listLeaves, type Spot } from './differences.ts'
+import { listLeaves } from '../invisibility/value-types.ts'
+import type { Spot } from './differences.ts'
 import { UpgradeGenerator } from './generated-upgrades.ts'
 import { adapterText, type GroupFinding, GroupFindings, runningText } from './group-findings.ts'
 import {

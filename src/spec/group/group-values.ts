@@ -7,8 +7,7 @@ import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { GeneratedArguments, ID_NAME, NUMERIC_NAME } from '../invisibility/generated-arguments.ts'
 import type { ChainMethod } from '../invisibility/paired-histories.ts'
-import { isRecord } from '../invisibility/value-types.ts'
-import { listLeaves } from './differences.ts'
+import { isRecord, listLeaves } from '../invisibility/value-types.ts'
 import type { GroupService, GroupSetup } from './group-histories.ts'
 
 type Scalar = string | number
@@ -31,7 +30,7 @@ export class NamedValues {
   add(name: string, value: unknown): void {
     if (Array.isArray(value)) for (const item of value) this.add(name, item)
     else if (isRecord(value)) for (const [field, one] of Object.entries(value)) this.add(field, one)
-    else if (typeof value === 'string' || Math.abs(Number(value)) <= MAX_NUMBER) {
+    else if (typeof value === 'string' || (typeof value === 'number' && Math.abs(value) <= MAX_NUMBER)) {
       const values = getOrInsert(this.#values, name, () => [])
       if (values.length < MAX_KEPT && !values.includes(value as Scalar)) values.push(value as Scalar)
     }
@@ -64,14 +63,14 @@ export class GroupValues {
   }
 
   /** @param isInventive whether to try strings of other formats than plain names */
-  next(service: GroupService, { name, kind, parameters }: ChainMethod, isInventive: boolean): Value[] {
+  next(service: GroupService, method: ChainMethod, isInventive: boolean): Value[] {
     const choose = (type: 'string' | 'number', field: string): Value => this.#choose(service, type, field)
     const create = () => new GeneratedArguments(this.#draws, service.known, false, choose)
-    this.#isReading = kind === 'observer'
+    this.#isReading = method.kind === 'observer'
     this.#isInventive = isInventive
     // The author's examples alone would always name the same keys.
-    const example = this.#draws.chance(0.5) ? name : ''
-    return getOrInsert(this.#generators, service, create).next(parameters, false, example).args
+    const example = this.#draws.chance(0.5) ? method.name : ''
+    return getOrInsert(this.#generators, service, create).next(method, false, example).args
   }
 
   /** Remembers the values of a call that had an effect. */

@@ -6,9 +6,8 @@ import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import type { ChainMethod, Response } from '../invisibility/paired-histories.ts'
-import { isRecord } from '../invisibility/value-types.ts'
+import { isRecord, listLeaves } from '../invisibility/value-types.ts'
 import { keyOf } from '../model/deep-equality.ts'
-import { listLeaves } from './differences.ts'
 import { chooseReads, listRelatedArguments } from './final-reads.ts'
 import {
   type ClientCall,

@@ -18,7 +18,17 @@ export interface Finding {
    * The kind of finding. `response` means that two peers responded differently. `type` means that a response does not match its
    * declared type. For `stored`, see `missed-writes.ts`. The last three are found in a group.
    */
-  rule: 'crash' | 'start' | 'conversion' | 'response' | 'type' | 'stored' | 'peer call' | 'group state' | 'lost field'
+  rule:
+    | 'crash'
+    | 'example'
+    | 'start'
+    | 'conversion'
+    | 'response'
+    | 'type'
+    | 'stored'
+    | 'peer call'
+    | 'group state'
+    | 'lost field'
   text: string
   /** The shortest failing history that was found, with the outcome of each step on one or two peers. */
   history: { step: string; responses: string[] }[]

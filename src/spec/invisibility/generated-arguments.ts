@@ -3,7 +3,15 @@
 import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
-import { type Field, isRecord, misfitOf, type ValueType } from './value-types.ts'
+import {
+  type Field,
+  isRecord,
+  listLeaves,
+  misfitOf,
+  misfitOfCall,
+  type Signature,
+  type ValueType
+} from './value-types.ts'
 
 /** Values taken from the author's code. */
 export interface KnownValues {
@@ -79,22 +87,19 @@ export class GeneratedArguments {
    * @param isDistinct whether to use previously unused strings and numbers, which makes the state grow
    * @param method the name under which the author may have given examples
    */
-  next(parameters: readonly Field[], isDistinct = false, method = ''): { args: Value[]; isUnusual: boolean } {
+  next(signature: Signature, isDistinct = false, method = ''): { args: Value[]; isUnusual: boolean } {
     this.#isUnusual = false
     this.#isDistinct = isDistinct
-    const example = this.#pickExample(method, parameters)
+    const { parameters } = signature
+    const example = this.#pickExample(method, signature)
     const args = example === undefined ? this.#items(parameters) : this.#vary(example, parameters)
     return { args, isUnusual: this.#isUnusual }
   }
 
   /** Usually returns one of the examples that fit the parameters. The versions of a method may take different parameters. */
-  #pickExample(method: string, parameters: readonly Field[]): readonly Value[] | undefined {
+  #pickExample(method: string, signature: Signature): readonly Value[] | undefined {
     const { calls = {} } = this.#known
-    const fits = (args: readonly Value[]) =>
-      args.length <= parameters.length &&
-      parameters.every(({ type, isOptional }, at) =>
-        at < args.length ? misfitOf(args[at], type) === undefined : isOptional
-      )
+    const fits = (args: readonly Value[]): boolean => misfitOfCall(args, signature) === undefined
     const fitting = Object.hasOwn(calls, method) ? calls[method]!.filter(fits) : []
     return fitting.length > 0 && this.#draws.chance(0.8) ? this.#draws.pick(fitting) : undefined
   }
@@ -102,6 +107,7 @@ export class GeneratedArguments {
   /** Replaces some arguments of an example, so that the call also reaches the keys that other calls have used. */
   #vary(example: readonly Value[], parameters: readonly Field[]): Value[] {
     return example.map((value, at) => {
+      if (at >= parameters.length) return value
       const { name, type } = parameters[at]!
       if (this.#draws.chance(0.4)) return this.#value(type, name)
       this.#remember(name, value)
@@ -162,7 +168,7 @@ export class GeneratedArguments {
       case 'date':
         return new Date(Date.UTC(2026, 6, draws.pick(NUMBERS)))
       case 'bytes':
-        return Uint8Array.from(draws.sample(NUMBERS, draws.below(3)))
+        return this.#bytes()
       case 'union':
         return this.#value(draws.pick(type.of), name)
       case 'tuple':
@@ -172,6 +178,13 @@ export class GeneratedArguments {
       case 'object':
         return this.#object(type, name)
     }
+  }
+
+  #bytes(): Value {
+    const draws = this.#draws
+    const examples = this.#known.examples.flatMap(listLeaves).filter((one) => one instanceof Uint8Array)
+    if (examples.length > 0 && draws.chance(0.3)) return draws.pick(examples)
+    return Uint8Array.from(draws.sample(NUMBERS, draws.below(3)))
   }
 
   #object(type: Extract<ValueType, { kind: 'object' }>, name: string): Value {

@@ -185,7 +185,7 @@ export class HistoryGenerator {
   }
 
   async #call([level, method]: Callable, isDistinct = false): Promise<void> {
-    const generated = this.#arguments.next(method.parameters, isDistinct, method.name)
+    const generated = this.#arguments.next(method, isDistinct, method.name)
     await this.#take({ do: 'call', level, method, ...generated, seed: 1 + this.#draws.below(SEEDS) })
   }
 

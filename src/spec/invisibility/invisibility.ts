@@ -4,6 +4,7 @@
  */
 import { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
+import { listUnusedExamples } from './call-examples.ts'
 import { startChain } from './chain-start.ts'
 import { callText, clipped, type Finding } from './findings.ts'
 import { type GeneratedHistory, HistoryGenerator, type HistoryOptions } from './generated-histories.ts'
@@ -389,7 +390,7 @@ export async function checkInvisibility(init: InvisibilityInit): Promise<Invisib
     compared: methods.reduce((sum, one) => sum + (one.gap === null ? one.compared : 0), 0),
     comparedWithRollback: search.comparedWithRollback,
     methods,
-    findings: [...findings, ...search.findings],
+    findings: [...findings, ...search.findings, ...listUnusedExamples(setup)],
     intended: [...search.intended].sort(),
     gaps
   }

@@ -133,7 +133,7 @@ export async function findMissedWrites(
   for (let made = 0; made < histories && shared.length > 0 && observers.length > 0; made++) {
     const generated = new GeneratedArguments(draws, known, false)
     const callOf = (level: number, method: ChainMethod): ChainCall => {
-      const { args } = generated.next(method.parameters, false, method.name)
+      const { args } = generated.next(method, false, method.name)
       return { do: 'call', level, method, args, seed: 1 + draws.below(1000) }
     }
     const length = 1 + Math.floor((made * MAX_WRITES) / histories)

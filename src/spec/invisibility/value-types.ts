@@ -2,6 +2,7 @@
  * Represents the declared types of methods as plain data. The check uses them to generate arguments and to validate
  * responses.
  */
+import { formatCount } from '../../format.ts'
 
 export type ValueType =
   /** `unknown` is also used for a type that is not declared or that this representation cannot express. */
@@ -42,6 +43,12 @@ export const isRecord = (value: unknown): value is Record<string, unknown> =>
   !Array.isArray(value) &&
   !(value instanceof Date) &&
   !(value instanceof Uint8Array)
+
+/** Returns the strings, numbers and other values inside a value. */
+export function listLeaves(value: unknown): unknown[] {
+  if (Array.isArray(value)) return value.flatMap(listLeaves)
+  return isRecord(value) ? Object.values(value).flatMap(listLeaves) : [value]
+}
 
 const IS_OF_KIND: Readonly<Record<string, (value: unknown) => boolean>> = {
   string: (value) => typeof value === 'string',
@@ -93,6 +100,18 @@ export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE)
     default:
       return undefined
   }
+}
+
+/** Describes why a method does not accept a list of arguments, or returns undefined if it does. */
+export function misfitOfCall(args: readonly unknown[], { parameters, rest }: Signature): string | undefined {
+  if (args.length > parameters.length && rest === undefined)
+    return `it has ${formatCount(args.length, 'argument')}, but the method takes ${parameters.length}`
+  const missing = parameters.slice(args.length).find(({ isOptional }) => !isOptional)
+  if (missing !== undefined) return `the argument ${missing.name} is missing`
+  return firstOf([...args.entries()], ([at, value]) => {
+    const { name, type, isOptional } = parameters[at] ?? rest!
+    return isOptional && value === undefined ? undefined : misfitOf(value, type, `the argument ${name}`)
+  })?.text
 }
 
 function firstOf<Item>(items: readonly Item[], test: (item: Item) => Misfit | undefined): Misfit | undefined {

@@ -1,6 +1,7 @@
 /** Finds and reads the modules that the author writes for an upgrade: `upgrade.ts` and the modules that it names (SPEC U9). */
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
+import { deserialize } from 'node:v8'
 import { onCode } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { listCustomModules } from '../../../../src/schedule/custom-condition.ts'
@@ -45,7 +46,11 @@ export async function readDefinition(upgrade: string): Promise<UpgradeDefinition
   const built = await buildModules(dirname(upgrade), [`./${basename(upgrade)}`], 'linked')
   const [path] = built.keys()
   const [definition] = await inspectBuilt(built, [{ role: 'upgrade', path: path!, name: basename(upgrade) }])
-  return definition as UpgradeDefinition
+  const classes = (definition as UpgradeDefinition).classes.map((one): ClassDefinition => {
+    const encoded: unknown = one.examples
+    return typeof encoded === 'string' ? { ...one, examples: deserialize(Buffer.from(encoded, 'base64')) } : one
+  })
+  return { ...(definition as UpgradeDefinition), classes }
 }
 
 /** The interface that each class declares, by module name. */

@@ -9,6 +9,7 @@ import { dirname } from 'node:path'
 import { serialize } from 'node:v8'
 import { errorCode } from '../../../../src/error-codes.ts'
 import { type ErrorParts, partsOf, Refusal, type RefusalName } from '../../../../src/errors.ts'
+import type { ClassDefinition } from '../../../../src/upgrade/define.ts'
 import { forwardedBy } from '../../../../src/versions/adapter.ts'
 import { metricsFault } from '../../../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../../../src/versions/form-methods.ts'
@@ -195,6 +196,17 @@ function writesState(exported: unknown): boolean {
   return /\bstate\.put\(/.test(String(exported)) || writesState(Object.getPrototypeOf(exported))
 }
 
+function encodeExamples({ to, examples }: ClassDefinition, name: string): string {
+  try {
+    return serialize(examples).toString('base64')
+  } catch (cause) {
+    throw new Refusal('Malformed', `${name}: class ${to}: "examples" contains a value that cannot be sent in a call`, {
+      fix: 'use only strings, numbers, booleans, bigints, dates, bytes, lists and plain objects',
+      cause
+    })
+  }
+}
+
 async function inspectModule({ role, path, name }: Inspection): Promise<unknown> {
   const { default: exported } = await import(path)
   if (role === 'upgrade') {
@@ -204,7 +216,11 @@ async function inspectModule({ role, path, name }: Inspection): Promise<unknown>
         `${name}: its default export must be the result of defineUpgrade({ version, description, classes })`
       )
     }
-    return exported
+    // JSON would lose the bytes, dates and bigints in the examples.
+    const classes = exported.classes.map((one: ClassDefinition) => {
+      return one.examples === undefined ? one : { ...one, examples: encodeExamples(one, name) }
+    })
+    return { ...exported, classes }
   }
   if (role === 'specification') {
     const { observersOf } = await import('../../../../src/spec/judge/judge.ts')

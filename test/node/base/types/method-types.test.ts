@@ -35,9 +35,9 @@ describe('the declared types of methods', () => {
   it('generated arguments fit their types, and vary', () => {
     const lengths = new Set<number>()
     for (let seed = 0; seed < 100; seed++)
-      for (const { parameters } of [order!, find!]) {
-        const { args } = new GeneratedArguments(new Generator(seed), NONE, true).next(parameters)
-        assert.equal(misfitOf(args, { kind: 'tuple', items: parameters }), undefined)
+      for (const signature of [order!, find!]) {
+        const { args } = new GeneratedArguments(new Generator(seed), NONE, true).next(signature)
+        assert.equal(misfitOf(args, { kind: 'tuple', items: signature.parameters }), undefined)
         lengths.add(args.length)
       }
     assert.deepEqual([...lengths].sort(), [1, 2, 3, 4])
@@ -46,6 +46,6 @@ describe('the declared types of methods', () => {
   it('an id that a call has returned is used as an argument', () => {
     const generated = new GeneratedArguments(new Generator(1), NONE, false)
     generated.learn({ id: 'order-7f3a' })
-    assert.ok(Array.from({ length: 10 }, () => generated.next(find!.parameters).args[0]).includes('order-7f3a'))
+    assert.ok(Array.from({ length: 10 }, () => generated.next(find!).args[0]).includes('order-7f3a'))
   })
 })
