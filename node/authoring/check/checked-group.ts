@@ -289,7 +289,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     // An object is also down for the other classes of its own peer.
     const isCut = fault?.do === 'cut' && fault.peer === to.host.peer && to !== from
     const isOnLink = fault?.do === 'lose' && fault.from === from.host.peer && fault.to === to.host.peer
-    const lost = isOnLink && fault.method === call.method ? fault.part : undefined
+    const lost = isOnLink && to !== from ? fault.part : undefined
     if (process === undefined || isCut || lost === 'calls')
       throw new CallError('Unavailable', `${to.host.name} is not reachable`)
     const isLost = lost === 'replies'

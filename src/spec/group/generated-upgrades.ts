@@ -135,10 +135,10 @@ export class UpgradeGenerator {
     const queued = background.filter(isRemote)
     const remote = queued.length > 0 && draws.chance(0.85) ? queued : traffic.filter(isRemote)
     if (remote.length === 0) return undefined
-    const { from, to, method } = draws.pick(draws.pick([...Map.groupBy(remote, (one) => one.method).values()]))
+    const { from, to } = draws.pick(draws.pick([...Map.groupBy(remote, (one) => one.method).values()]))
     const { peer } = to!.object
     if (draws.chance(0.2)) return { do: 'cut', peer }
-    return { do: 'lose', part: draws.chance(0.5) ? 'calls' : 'replies', from: from.object.peer, to: peer, method }
+    return { do: 'lose', part: draws.chance(0.5) ? 'calls' : 'replies', from: from.object.peer, to: peer }
   }
 
   /** Decides for each object whether it moves before the chosen call, after it, or only at the end. @param sender the peer that retries */

@@ -91,8 +91,8 @@ function eventText(step: Exclude<GroupStep, ClientCall>): string {
       return `*${step.peer} becomes unreachable*`
     case 'lose':
       return step.part === 'calls'
-        ? `*the calls of ${step.method} from ${step.from} to ${step.to} get lost*`
-        : `*the replies to ${step.method} from ${step.to} to ${step.from} get lost*`
+        ? `*the calls from ${step.from} to ${step.to} get lost*`
+        : `*the replies from ${step.to} to ${step.from} get lost*`
     case 'heal':
       return '*the network recovers*'
     case 'move':

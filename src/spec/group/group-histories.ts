@@ -41,14 +41,11 @@ export interface ClientCall extends ChainCall {
 
 export type Fault =
   | { readonly do: 'cut'; readonly peer: string }
-  /** The calls of one method on one link do not arrive, or they are executed but their caller does not learn that. */
-  | {
-      readonly do: 'lose'
-      readonly part: 'calls' | 'replies'
-      readonly from: string
-      readonly to: string
-      readonly method: string
-    }
+  /**
+   * The calls from one peer to another do not arrive, or they are executed but their caller does not learn that. A fault names no
+   * method, because it would miss the version that calls another one.
+   */
+  | { readonly do: 'lose'; readonly part: 'calls' | 'replies'; readonly from: string; readonly to: string }
 
 export interface GroupMove {
   readonly do: 'move'

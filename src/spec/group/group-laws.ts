@@ -161,7 +161,7 @@ function listOrders(runs: PairedRuns): ClientCall[][] {
 /** Whether peers of one version reach the state of the mixed run too, if the delayed work arrives in another order. */
 async function isExplainedByOrder(setup: GroupSetup, runs: PairedRuns, varying: readonly Spot[]): Promise<boolean> {
   const { history, mixed } = runs
-  // A fault that names a method may delay only the uniform run, if the new version has renamed that method.
+  // A fault may delay only the uniform run, if the two versions use different links.
   const mayBeDelayed = listLate(runs).length > 0 || listPeerCalls(runs.uniform).some(isDelayed)
   const hasFinalDifference = assess(runs, varying)!.state.some(({ call }) => history.reads.includes(call))
   if (!mayBeDelayed || !hasFinalDifference) return false
