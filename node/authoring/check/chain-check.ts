@@ -12,6 +12,7 @@ import { dirname, extname, join } from 'node:path'
 import type { GroupEvidence, GroupReport } from '../../../src/spec/group/group-check.ts'
 import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { InvisibilityReport } from '../../../src/spec/invisibility/invisibility.ts'
+import { TRYING_LARGE_VALUES } from '../../../src/spec/invisibility/large-values.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { LOADING } from '../../base/startup/loading.ts'
@@ -37,6 +38,8 @@ export interface ChainEffort {
 
 /** `stuck` names the step that did not finish, if that is the cause. */
 type Outcome<Report> = { report: Report } | { failed: string; stuck?: string }
+
+type WithGaps = { gaps: string[] }
 
 const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
 /** When a method loops, the check restarts without that method. This is the maximum number of such restarts. */
@@ -148,7 +151,7 @@ class Children {
     return this.#runWithoutLoops({ check: 'class', plan, samples }, methods, isExcused)
   }
 
-  async #runWithoutLoops<Report>(
+  async #runWithoutLoops<Report extends WithGaps>(
     subject: Subject,
     methods: readonly string[],
     isExcused: (method: string, stuck: string, excluded: ReadonlySet<string>) => Promise<boolean>
@@ -166,7 +169,23 @@ class Children {
     }
   }
 
-  async #run<Report>(subject: Subject, excluded: ReadonlySet<string>): Promise<Outcome<Report>> {
+  /** Correct code may be too slow for a large value, so a process that fails on those runs again without them. */
+  async #run<Report extends WithGaps>(subject: Subject, excluded: ReadonlySet<string>): Promise<Outcome<Report>> {
+    let isLarge = false
+    const outcome = await this.#runChild<Report>({ ...subject, excluded, hasLargeValues: true }, (text, share) => {
+      isLarge = text === TRYING_LARGE_VALUES
+      this.#progress(text, share)
+    })
+    if ('report' in outcome || !isLarge) return outcome
+    const again = await this.#runChild<Report>({ ...subject, excluded, hasLargeValues: false }, this.#progress)
+    if ('report' in again) again.report.gaps.push(`large values, because ${outcome.failed}`)
+    return again
+  }
+
+  async #runChild<Report>(
+    given: Subject & Pick<ChildWork, 'excluded' | 'hasLargeValues'>,
+    progress: Progress
+  ): Promise<Outcome<Report>> {
     const directory = await mkdtemp(join(this.#directory, 'child-'))
     const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${directory}`, '--allow-worker']
     // Node uses its compile cache only if it has write access to the cache. Caching saves about half a second of CPU time.
@@ -186,8 +205,8 @@ class Children {
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       lastWords = (lastWords + text).slice(-MAX_LAST_WORDS)
     })
-    const work: ChildWork = { ...subject, ...this.#effort, directory, excluded }
-    const outcome = await awaitOutcome<ChildOutcome<Report>>(child, work, this.#progress)
+    const work: ChildWork = { ...given, ...this.#effort, directory }
+    const outcome = await awaitOutcome<ChildOutcome<Report>>(child, work, progress)
     if (!('exit' in outcome)) return outcome
     const stuck = stuckIn(directory)
     if (stuck !== null) return { failed: stuck, stuck }

@@ -2,6 +2,7 @@
  * The child process that runs generated calls. `chain-check.ts` starts the process for one class or for the group, and kills it
  * after receiving its report.
  */
+
 import fs from 'node:fs'
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
@@ -9,6 +10,7 @@ import { setFlagsFromString } from 'node:v8'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { GroupReport } from '../../../src/spec/group/group-check.ts'
 import { checkInvisibility, runReleased } from '../../../src/spec/invisibility/invisibility.ts'
+import { TRYING_LARGE_VALUES } from '../../../src/spec/invisibility/large-values.ts'
 import { NeedsDirectory } from '../../../src/spec/stages/stage.ts'
 import { ChainCode } from './chain-code.ts'
 import type { ChainPlan, GroupClass } from './chain-input.ts'
@@ -30,6 +32,7 @@ export type ChildWork = Subject & {
   seed: number
   /** The methods that must not be called, because a call did not return. In a group, they are named `Class.method@version`. */
   excluded: ReadonlySet<string>
+  hasLargeValues: boolean
 }
 
 export type ChildOutcome<Report> = { report: Report } | { failed: string }
@@ -75,6 +78,9 @@ async function replaceForbidden(): Promise<void> {
 }
 
 const send = (message: ChildOutcome<unknown> | ProgressMessage) => void process.send!(message)
+
+const announceLarge = ({ hasLargeValues }: ChildWork): (() => void) | undefined =>
+  hasLargeValues ? () => send({ progress: TRYING_LARGE_VALUES, share: 1 }) : undefined
 
 /** Returns the share of a limit that this process has used, in CPU time or in elapsed time. */
 function usedTime(cpuMs: number, waitingMs: number): number {
@@ -122,6 +128,7 @@ async function runClass(
       samplesOf: (method) => work.samples.get(`${plan.className}.${method}`) ?? [],
       isOutOfTime: () => usedTime(work.histories * CPU_MS_PER_HISTORY, work.histories * WAITING_MS_PER_HISTORY) > 1,
       progress: (share) => send({ progress: `${plan.className}: comparing responses`, share }),
+      beginLarge: announceLarge(work),
       ...{ through, hasNewStart, isForwarding, histories, seed, excluded }
     })
   )
@@ -137,6 +144,7 @@ async function runGroup(work: Extract<ChildWork, { check: 'group' }>, watchdog: 
       histories,
       seed: work.seed,
       excluded: work.excluded,
+      beginLarge: announceLarge(work),
       usedBudget: () => usedTime(all * CPU_MS_PER_GROUP_HISTORY, all * WAITING_MS_PER_HISTORY),
       progress: (share) => send({ progress: 'comparing calls between peers', share })
     })

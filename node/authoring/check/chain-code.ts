@@ -1,9 +1,11 @@
 /** Loads the packed code of all versions of a class, and records which code each call runs (SPEC Q39). */
+
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { KnownValues } from '../../../src/spec/invisibility/generated-arguments.ts'
+import { listSizes } from '../../../src/spec/invisibility/large-values.ts'
 import { type ChainMethod, type ChainVersion, isClose } from '../../../src/spec/invisibility/paired-histories.ts'
 import { WRITTEN_ADAPTER } from '../../../src/spec/invisibility/suspicions.ts'
 import { UNKNOWN } from '../../../src/spec/invisibility/value-types.ts'
@@ -17,7 +19,6 @@ import { versionsLike, withoutFormMethods } from '../../../src/versions/form-met
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
 import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
-import { sourceParts } from '../../peer/bundles/source-parts.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
 /** Wraps an error that a migration threw. */
@@ -155,20 +156,14 @@ export class ChainCode {
     const planned = this.#plan.versions.slice(0, this.#plan.target + 1)
     const entries = planned.flatMap((one) => Object.values(this.#formOf(one)?.entries ?? {}))
     const names = new Set(['observer', 'mutator', ...planned.flatMap(({ methods }) => Object.keys(methods))])
-    const texts = planned
-      .slice(-2)
-      .flatMap(({ directory, upgrade: { object, future, past } }) =>
-        [object, future?.module, past === 'subtype' ? undefined : past?.module].flatMap((module) =>
-          module === undefined ? [] : [...sourceParts(readFileSync(join(directory, module), 'utf8')).values()]
-        )
-      )
-    const literals = [...texts.join('\n').matchAll(/"([\w-]{1,16})"|(?<![\w.$])(\d{1,3})(?![\w.])/g)]
+    const lastTwo = planned.slice(-2).map(({ constants }) => constants)
     return {
       examples: entries.flatMap(({ examples }) => [...(examples?.older ?? []), ...(examples?.newer ?? [])]),
       calls: this.#plan.examples,
-      constants: [...new Set(literals.map(([, word, digits]) => word ?? Number(digits)))].filter(
+      constants: [...new Set(lastTwo.flatMap(({ scalars }) => scalars))].filter(
         (one) => one !== 0 && !names.has(one as string)
-      )
+      ),
+      sizes: listSizes(lastTwo[0]!.numbers, lastTwo.at(-1)!.numbers)
     }
   }
 

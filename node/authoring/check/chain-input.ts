@@ -12,11 +12,13 @@ import { typesFile } from '../../base/types/types-file.ts'
 import { unpackBundle } from '../../peer/bundles/archive.ts'
 import type { Hashed } from '../../peer/bundles/rollback.ts'
 import { readRollback } from '../../peer/bundles/rollback-code.ts'
+import { sourceParts } from '../../peer/bundles/source-parts.ts'
 import { hasBundle } from '../../peer/bundles/upgrade-file.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
 import { isInternal } from '../pack/rollback/former-code.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { methodsForClients } from '../types/client-plan.ts'
+import { type CodeConstants, findConstants } from './code-constants.ts'
 
 /** An upgrade that has been packed but not yet written to a file. */
 export interface ChainInput {
@@ -45,6 +47,7 @@ export interface PlannedVersion {
    */
   ways: [version: number, transform: string | null][]
   isReplaced: boolean
+  constants: CodeConstants
 }
 
 export interface ChainPlan {
@@ -264,6 +267,21 @@ async function planVersion({ source, upgrade }: Link, links: readonly Link[]): P
       const from = links.find((one) => one.source.hash === entry)
       return from === undefined ? [] : [[from.source.content.version, transform]]
     }),
-    isReplaced: links.some((one) => one.source.content.replaces?.includes(source.hash))
+    isReplaced: links.some((one) => one.source.content.replaces?.includes(source.hash)),
+    constants: await readConstants(directory, upgrade)
   }
+}
+
+async function readConstants(
+  directory: string,
+  { object, future, past, transform }: ClassUpgrade
+): Promise<CodeConstants> {
+  const read = async (modules: readonly (string | null | undefined)[]): Promise<CodeConstants> => {
+    const present = modules.filter((one) => typeof one === 'string')
+    const texts = await Promise.all(present.map((module) => readFile(join(directory, module), 'utf8')))
+    return findConstants(texts.flatMap((text) => [...sourceParts(text).values()]))
+  }
+  const { scalars, numbers } = await read([object, future?.module, past === 'subtype' ? undefined : past?.module])
+  // A migration receives no arguments, but it may split or truncate values.
+  return { scalars, numbers: [...numbers, ...(await read([transform])).numbers] }
 }

@@ -18,6 +18,13 @@ import { codeClock } from './code-clock.ts'
 import { HURRIED_MS, runStep } from './step.ts'
 import { UNUSUAL_CALL, type Watchdog } from './watchdog.ts'
 
+/** The store's errors for a key that is too long. Any new index would cause one for a large string, so they are not findings. */
+const LONG_KEY = /a key must be a |would lengthen the key/
+
+/** Returns the entries that the class has stored, without the side rows of forms. */
+export const listOwnEntries = (node: MemoryNode): Record<string, Value> =>
+  Object.fromEntries(Object.entries(node.stored('object')).filter(([key]) => !key.startsWith(RESERVED)))
+
 export interface PeerSurroundings {
   code: ChainCode
   watchdog: Watchdog
@@ -38,6 +45,7 @@ export class MemoryPeer implements ChainPeer {
   #node: MemoryNode | undefined
   #level = 0
   #hasCalledOut = false
+  #hasLargeValues = false
   /** Whether the object is running and no call is pending. */
   #isIdle = false
 
@@ -84,7 +92,8 @@ export class MemoryPeer implements ChainPeer {
     return await this.#step(`starting the adapter for version ${version}`, 0, start, 'start')
   }
 
-  async call({ level, method, args, seed, isUnusual }: ChainCall): Promise<Response> {
+  async call({ level, method, args, seed, isUnusual, isLarge }: ChainCall): Promise<Response> {
+    this.#hasLargeValues ||= isLarge === true
     const version = this.#versions[level]!
     if (version > this.#node!.highest) {
       const started = await this.simulate(level)
@@ -99,7 +108,7 @@ export class MemoryPeer implements ChainPeer {
   }
 
   entries(): Record<string, Value> {
-    return Object.fromEntries(Object.entries(this.#node!.stored('object')).filter(([key]) => !key.startsWith(RESERVED)))
+    return listOwnEntries(this.#node!)
   }
 
   async close(): Promise<void> {
@@ -121,6 +130,8 @@ export class MemoryPeer implements ChainPeer {
     this.#hasCalledOut = false
     const response = await runStep(this.#around, { what, seed, run, route: () => code.route.join(), failure })
     if (response.kind === 'none' && response.obstacle === 'waits') this.#isIdle = false
+    if (this.#hasLargeValues && response.kind !== 'value' && LONG_KEY.test(response.text))
+      return { kind: 'none', obstacle: 'refused', text: response.text, mayHaveEffect: true }
     if (response.kind === 'none' && ['conversion', 'badConversion'].includes(response.obstacle)) return response
     if (!this.#hasCalledOut || (failure !== undefined && response.kind === 'value')) return response
     return {

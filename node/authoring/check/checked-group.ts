@@ -1,10 +1,12 @@
 /** A group that runs packed code on the simulated clock, with faults of the network, and records the calls between its objects. */
+
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
 import {
   type CallEnd,
   type ClientCall,
+  type Entries,
   type Fault,
   type GroupService,
   type PeerCall,
@@ -27,6 +29,7 @@ import { removeTreeSync } from '../../base/files/removed-trees.ts'
 import { upgradeDirectories } from '../../base/files/upgrade-directories.ts'
 import { memberOf } from '../../peer/calls/router.ts'
 import type { ChainCode } from './chain-code.ts'
+import { listOwnEntries } from './chain-peer.ts'
 import { codeClock, findLongestTimerMs, hasProcessEnded, jump } from './code-clock.ts'
 import { type GroupObject, type GroupPeer, isHostedOn, type Lineage, MemoryGroup, toChainCall } from './memory-group.ts'
 import { isOutage, runStep } from './step.ts'
@@ -168,6 +171,10 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
 
   get longestTimerMs(): number {
     return findLongestTimerMs()
+  }
+
+  entries(placed: Placed): Entries {
+    return listOwnEntries(this.#running.get(placed)!.object.node)
   }
 
   takeTrace(): Trace {

@@ -1,7 +1,8 @@
 /** Sets up the check of a group inside the child process (SPEC Q44). */
+
 import { placementOf } from '../../../src/schedule/placement.ts'
 import { checkGroup, type GroupCheckInit, type GroupReport } from '../../../src/spec/group/group-check.ts'
-import type { GroupService } from '../../../src/spec/group/group-histories.ts'
+import type { GroupService, GroupSetup } from '../../../src/spec/group/group-histories.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import { ChainCode } from './chain-code.ts'
 import type { GroupClass } from './chain-input.ts'
@@ -63,10 +64,14 @@ export async function prepareGroup(
     lineages.filter(({ hosts }) => isHostedOn(hosts, one)).map(({ service }) => ({ peer: one.peer, service }))
   )
   const addresses = peers.flatMap(({ peer, name, labels }) => [peer, name, ...Object.values(labels)])
+  const findBrokenLaw: GroupSetup['findBrokenLaw'] = (service, level, entries) => {
+    const { code } = lineages.find((one) => one.service === service)!
+    return watchdog.watch('the form', async () => code.findBrokenLaw(level, entries))
+  }
   return (directory, init) => {
     const work = { calls: 0 }
     const open = (isFresh = false) => new CheckedGroup({ peers, lineages, placed, watchdog, directory, work }, isFresh)
     const usedBudget = (): number => Math.max(init.usedBudget(), work.calls / (init.histories * CALLS_PER_HISTORY))
-    return checkGroup({ ...init, usedBudget, setup: { objects: placed, addresses, open } })
+    return checkGroup({ ...init, usedBudget, setup: { objects: placed, addresses, open, findBrokenLaw } })
   }
 }

@@ -1,4 +1,5 @@
 /** Copies the values that pass between the store and the author's functions, so that neither side can modify the other's data. */
+
 import type { Value } from '../../../src/versions/author-api.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
 
@@ -44,9 +45,17 @@ export function isAbandonedPromise(value: unknown): boolean {
 
 /** The maximum length of a value in a message, in characters. */
 const MAX_TEXT = 200
+const SHOWN_BYTES = 8
 
 /** Formats a value for a message, truncating it if necessary. */
 export function formatValue(value: unknown): string {
-  const text = JSON.stringify(value, (_, one) => (typeof one === 'bigint' ? `${one}n` : one)) ?? String(value)
+  const text = JSON.stringify(value, replaceUnprintable) ?? String(value)
   return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text
+}
+
+/** A Buffer has already converted itself when a replacer gets it, so the original is read from its holder. */
+function replaceUnprintable(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  const original = this[key]
+  if (original instanceof Uint8Array) return `${original.length} bytes: ${original.subarray(0, SHOWN_BYTES).join()}`
+  return typeof value === 'bigint' ? `${value}n` : value
 }

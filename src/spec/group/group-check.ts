@@ -1,13 +1,16 @@
 /** Tests the calls between peers that upgrade at different times (SPEC Q44). It needs no specification. */
+
 import { getOrInsert } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { listLeaves } from '../invisibility/value-types.ts'
+import { type CrossScript, findUnreadable, playCross, toCrossScript } from './cross-reads.ts'
 import type { Spot } from './differences.ts'
 import { UpgradeGenerator } from './generated-upgrades.ts'
 import { adapterText, type GroupFinding, GroupFindings, runningText } from './group-findings.ts'
 import {
   type CallEnd,
+  type ClientCall,
   type GroupHistory,
   type GroupSetup,
   isUpgraded,
@@ -43,6 +46,8 @@ export interface GroupCheckInit {
   /** Returns the share of the limits on time and work that has been used. */
   usedBudget(): number
   progress(share: number): void
+  /** Is called before the histories with large values. They are left out if it is undefined. */
+  beginLarge?: (() => void) | undefined
 }
 
 /** The calls that objects of one version have made to objects of a version. */
@@ -90,6 +95,13 @@ const NOTABLE_SHARE = 0.1
 /** The number of differences in one field of one method that are examined. That takes much longer than finding them. */
 const MAX_EXAMINED = 6
 
+/** The shares of the histories that come on top of the others: reads across versions, and scripts and histories with large values. */
+const CROSS_SHARE = 0.05
+const LARGE_SHARE = 0.04
+const MIN_EXTRA = 6
+/** The budget up to which those run, so that slow code still gets some of them. */
+const EXTENDED_BUDGET = 1.15
+
 const runsNewCode = ({ object: { service }, running }: CallEnd): boolean =>
   service.isAdded || running > versionAt(service, service.levels.old)
 
@@ -134,6 +146,10 @@ class GroupSearch {
 
   async examine(history: GroupHistory): Promise<void> {
     const runs = await playPair(this.#setup, history)
+    // A version may set a limit on sizes, which the check of a single peer reports as a warning.
+    const meetsLimit = (call: ClientCall): boolean =>
+      call.isLarge === true && runs.mixed.responses.get(call)?.kind !== runs.uniform.responses.get(call)?.kind
+    if (listClientCalls(history).some(meetsLimit)) return
     await this.#examineCalls(runs)
     if (this.hasFailed) return
     if (runs.mixed.failure !== undefined || runs.uniform.failure !== undefined) return await this.#examineFailure(runs)
@@ -142,6 +158,19 @@ class GroupSearch {
     this.#countResponses(runs)
     for (const call of listPeerCalls(runs.mixed)) this.#countTraffic(call)
     if (assessed.state.length + assessed.fields.length > 0) await this.#examineDifference(runs)
+  }
+
+  /** Tests that each version reads what the clients of the other have written, and that the forms keep their laws on it. */
+  async examineStored(script: CrossScript): Promise<void> {
+    const runs = await playCross(this.#setup, script)
+    const unreadable = await findUnreadable(this.#setup, script, runs)
+    if (unreadable !== undefined) return void this.findings.push(this.#describe.unreadable(unreadable))
+    for (const { history, run } of [runs.old, runs.new])
+      for (const [{ service }, entries] of run.entries?.written ?? []) {
+        if (!isUpgraded(service)) continue
+        const law = await this.#setup.findBrokenLaw(service, service.levels[history.uniform], entries)
+        if (law !== undefined) return void this.findings.push(this.#describe.brokenLaw(service, law))
+      }
   }
 
   /** Returns true, and counts the attempt, unless a suspicion of this kind has been examined often enough. */
@@ -267,6 +296,56 @@ async function explore(explorer: Explorer, { histories, usedBudget, progress }: 
   return scripts
 }
 
+const countExtra = ({ histories }: GroupCheckInit, share: number): number =>
+  Math.max(MIN_EXTRA, Math.ceil(histories * share))
+const mayGoOn = (search: GroupSearch, { usedBudget }: GroupCheckInit): boolean =>
+  !search.hasFailed && usedBudget() < EXTENDED_BUDGET
+
+/** Takes first the scripts whose writes behave in a way that no earlier script has shown. */
+async function readAcross(
+  search: GroupSearch,
+  explorer: Explorer,
+  scripts: readonly Script[],
+  init: GroupCheckInit
+): Promise<void> {
+  const seen = new Set<string>()
+  const candidates = scripts.flatMap(({ calls, reads }) => {
+    const forged = calls.findIndex(({ call }) => explorer.isInternal(call))
+    const writes = calls.slice(0, forged < 0 ? undefined : forged).filter(({ hasEffect }) => hasEffect)
+    const script = toCrossScript(
+      writes.map(({ call }) => call),
+      reads.filter((one) => !explorer.isDetail(one))
+    )
+    if (script === undefined) return []
+    const before = seen.size
+    for (const { behaviour } of writes) seen.add(behaviour)
+    return [{ script, news: seen.size - before }]
+  })
+  const best = candidates.sort((one, other) => other.news - one.news).slice(0, countExtra(init, CROSS_SHARE))
+  for (const { script } of best) if (mayGoOn(search, init)) await search.examineStored(script)
+}
+
+/** Runs after the other histories, so that a fault is reported with small values if possible. */
+async function tryLargeValues(
+  search: GroupSearch,
+  explorer: Explorer,
+  draws: Generator,
+  init: GroupCheckInit
+): Promise<void> {
+  const count = countExtra(init, LARGE_SHARE)
+  const scripts: Script[] = []
+  for (let made = 0; made < count && mayGoOn(search, init); made++) {
+    const script = await explorer.generate(made % 2 === 0 ? 'old' : 'new', true)
+    if (script?.calls.some(({ call }) => call.isLarge) === true) scripts.push(script)
+  }
+  await readAcross(search, explorer, scripts, init)
+  const generator = new UpgradeGenerator(init.setup, draws, explorer, scripts)
+  // Generating a history costs next to nothing, and many of them end before the large call.
+  const histories = Array.from({ length: 10 * count }, () => generator.next()).filter((one) => one !== undefined)
+  const large = histories.filter((one) => listClientCalls(one).some(({ isLarge }) => isLarge))
+  for (const history of large.slice(0, count)) if (mayGoOn(search, init)) await search.examine(history)
+}
+
 export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   const { setup, histories, usedBudget, progress } = init
   const draws = new Generator(init.seed)
@@ -289,6 +368,11 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   for (const [method, { text }] of explorer.obstacles) search.gaps.add(`${method} in a group, because ${text}`)
   if (scripts.length === 0 && explorer.failure !== undefined)
     search.gaps.add(`the group, because it does not run here: ${explorer.failure.text}`)
+  await readAcross(search, explorer, scripts, init)
+  // The check of a single peer takes the samples for ordinary arguments.
+  const samples = new Map([...explorer.samples].map(([method, some]) => [method, [...some]]))
+  init.beginLarge?.()
+  if (init.beginLarge !== undefined) await tryLargeValues(search, explorer, draws, init)
   const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
   const { findings, compared, intended } = search
   return {
@@ -298,6 +382,6 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
     traffic,
     newFields: [...search.newFields].sort(),
     gaps: [...search.gaps],
-    ...{ findings, compared, intended, samples: explorer.samples }
+    ...{ findings, compared, intended, samples }
   }
 }

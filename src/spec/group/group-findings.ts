@@ -1,7 +1,16 @@
 /** Describes what the check of a group has found, with the peer, the version and the adapter of each call. */
+
 import { formatCount } from '../../format.ts'
-import { clipped, type Finding, MAX_CELL, responseText } from '../invisibility/findings.ts'
-import { answerKeyOf, argumentText } from '../model/deep-equality.ts'
+import {
+  argumentsText,
+  clipped,
+  describeBrokenLaw,
+  type Finding,
+  MAX_CELL,
+  responseText,
+  valueText
+} from '../invisibility/findings.ts'
+import { otherSide, type Unreadable } from './cross-reads.ts'
 import {
   asMixed,
   type CallEnd,
@@ -18,6 +27,7 @@ import {
   versionAt
 } from './group-histories.ts'
 import type { PairedRuns, Violation } from './group-laws.ts'
+import { advisePlacement } from './placement-advice.ts'
 
 export interface GroupFinding extends Finding {
   /** The upgraded class in whose report the finding is listed. */
@@ -52,7 +62,7 @@ function endText(end: CallEnd, version: number): string {
 }
 
 const invocationText = (method: string, args: readonly unknown[], version: number): string =>
-  `${method}(${clipped(args.map(argumentText).join(', '), MAX_CELL)})@${version}`
+  `${method}(${argumentsText(args)})@${version}`
 
 const clientCallText = ({ object, method, args, level }: ClientCall): string =>
   invocationText(method.name, args, versionAt(object.service, level))
@@ -61,7 +71,7 @@ function outcomeText({ outcome, trouble }: PeerCall): string {
   if (trouble === 'unreachable') return 'unreachable'
   if (trouble === 'lost') return 'executed, but the reply is lost'
   if ('error' in outcome) return clipped(`${outcome.error}: ${outcome.text}`, MAX_CELL)
-  return outcome.value == null ? '' : clipped(answerKeyOf(outcome.value), MAX_CELL)
+  return outcome.value == null ? '' : clipped(valueText(outcome.value), MAX_CELL)
 }
 
 /** Lists the calls of a step without their retries. Of many calls, those that have failed or passed an adapter are shown. */
@@ -108,7 +118,9 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
     const made = asMixed(call)
     const { service } = call.object
     const end = endText({ object: call.object, running: versionAt(service, level) }, versionAt(service, made.level))
-    const texts = runs.map(({ responses }) => clipped(responseText(responses.get(call)), MAX_CELL))
+    const texts = runs
+      .filter((run) => run === mixed || run.responses.has(call))
+      .map(({ responses }) => clipped(responseText(responses.get(call)), MAX_CELL))
     const responses = [...new Set(texts)].filter((text) => text !== 'null' || texts[0] !== texts.at(-1))
     return { step: `client → ${end}: ${clientCallText(made)}`, responses }
   }
@@ -133,8 +145,10 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
 export class GroupFindings {
   /** The classes to which a finding can belong. An added class gets one only if no class is upgraded. */
   readonly #owners: readonly GroupService[]
+  readonly #objects: readonly Placed[]
 
   constructor(objects: readonly Placed[]) {
+    this.#objects = objects
     const services = [...new Set(objects.map(({ service }) => service))]
     this.#owners = services.some(isUpgraded) ? services.filter(isUpgraded) : services.filter(({ isAdded }) => isAdded)
   }
@@ -178,8 +192,39 @@ export class GroupFindings {
       severity: isDoubtful ? 'warning' : 'different',
       rule: 'group state',
       text: `the outcome of calls between peers depends on when they ${moments}: ${what}${doubt}`,
-      fix: `${isInFlight ? inFlight : ''}Compare the arguments and the replies above with what each version expects.`
+      fix:
+        advisePlacement(violation) ??
+        `${isInFlight ? inFlight : ''}Compare the arguments and the replies above with what each version expects.`
     }
+  }
+
+  /** Describes a read that fails on what the clients of the other version have written. */
+  unreadable({ writer, read, runs, stored }: Unreadable): GroupFinding {
+    const { service } = read.object
+    const { history, run } = runs[writer]
+    const own = runs[otherSide(writer)].run
+    const moves = this.#objects
+      .filter((one) => isUpgraded(one.service))
+      .map((object): GroupStep => ({ do: 'move', object, phase: 'new' }))
+    // A report assumes that the peers begin at the previous version.
+    const first = writer === 'new' ? moves : []
+    const idle = first.map(() => ({ ...run.traces[0]!, calls: [] }))
+    const shown = { ...run, traces: [...idle, ...run.traces] }
+    const version = versionAt(service, service.levels[writer])
+    return {
+      className: service.name,
+      isOfGroup: true,
+      severity: 'different',
+      rule: 'stored',
+      text: `${clientCallText(read)} cannot read what a client of version ${version} has written: ${stored}`,
+      history: listRows({ ...history, steps: [...first, ...history.steps] }, [shown, own], read),
+      fix: 'If an entry has changed, describe the change in the class\'s "form", or convert it in the migration and the adapters. If it has moved to another peer, look for it in both places.',
+      declare: [read.method.name]
+    }
+  }
+
+  brokenLaw({ name }: GroupService, law: string): GroupFinding {
+    return { ...describeBrokenLaw(law), className: name, isOfGroup: true }
   }
 
   /** Describes a violation of the second law. @param supplier the call that has set the field */

@@ -5,6 +5,7 @@
  * The clock advances after every call, until its messages have normally arrived. Work stays in flight only because of a fault, and
  * both runs get the same faults. Otherwise a shorter retry interval would change the order of events, and look like a mistake.
  */
+
 import type { Value } from '../../versions/author-api.ts'
 import type { KnownValues } from '../invisibility/generated-arguments.ts'
 import type { ChainCall, ChainMethod, ChainVersion, Response } from '../invisibility/paired-histories.ts'
@@ -32,6 +33,8 @@ export interface Placed {
   readonly peer: string
   readonly service: GroupService
 }
+
+export type Entries = Readonly<Record<string, Value>>
 
 export interface ClientCall extends ChainCall {
   readonly object: Placed
@@ -111,6 +114,8 @@ export interface RunningGroup {
   /** The longest delay of a timer that is set. */
   readonly longestTimerMs: number
   takeTrace(): Trace
+  /** Returns the entries that an object has stored. */
+  entries(object: Placed): Entries
   close(): Promise<void>
 }
 
@@ -120,6 +125,8 @@ export interface GroupSetup {
   readonly addresses: readonly string[]
   /** @param isFresh whether each start evaluates the modules again, as a new process would. This is slow. */
   open(isFresh?: boolean): RunningGroup
+  /** Tests the laws of a class's new form on the entries of an object at this level. Describes a law that is broken. */
+  findBrokenLaw(service: GroupService, level: number, entries: Entries): Promise<string | undefined>
 }
 
 export interface PlayOptions {
@@ -128,6 +135,7 @@ export interface PlayOptions {
   /** Whether the clients' calls get other ids and random numbers. */
   readonly isReseeded?: boolean
   readonly isFresh?: boolean
+  readonly keepsEntries?: boolean
 }
 
 export interface GroupRun {
@@ -136,6 +144,8 @@ export interface GroupRun {
   readonly nested: Map<ClientCall, readonly PeerCall[]>
   /** One trace for each step, and one for the end of the history. */
   readonly traces: Trace[]
+  /** With `keepsEntries`, the stored entries before the last upgrades and after them. */
+  entries?: Record<'written' | 'final', Map<Placed, Entries>>
   /** Why the run has stopped early. */
   failure?: Extract<Response, { kind: 'none' }>
 }
@@ -251,9 +261,16 @@ class Player {
     this.#group.setFault(undefined)
     if (steps.some(isFault)) await this.#pass(RECOVERY_JUMPS_MS)
     if (steps.some(isFault) && this.#options.isSlow === true) await this.#pass([LONG_BACKOFF_MS, ...STEP_JUMPS_MS])
+    const written = this.#listEntries()
     await this.#moveAll(last)
     await this.#pass(RECOVERY_JUMPS_MS)
+    if (written.size > 0) this.run.entries = { written, final: this.#listEntries() }
     for (const read of reads) await this.#call(read)
+  }
+
+  #listEntries(): Map<Placed, Entries> {
+    const objects = this.#options.keepsEntries === true ? this.#setup.objects : []
+    return new Map(objects.map((object) => [object, this.#group.entries(object)]))
   }
 
   async #call(call: ClientCall): Promise<void> {

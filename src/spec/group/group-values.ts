@@ -2,10 +2,12 @@
  * Chooses the strings and numbers for the arguments of a group's clients. A call reaches another peer only if several earlier calls
  * were valid and concerned the same keys. Most values therefore come from calls that the code has accepted.
  */
+
 import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { GeneratedArguments, ID_NAME, NUMERIC_NAME } from '../invisibility/generated-arguments.ts'
+import type { LargeValues } from '../invisibility/large-values.ts'
 import type { ChainMethod } from '../invisibility/paired-histories.ts'
 import { isRecord, listLeaves } from '../invisibility/value-types.ts'
 import type { GroupService, GroupSetup } from './group-histories.ts'
@@ -22,6 +24,14 @@ const PEER_NAME = /(peer|node|host|zone|shard|member|server|region|target|destin
 /** A larger number in a response is a timestamp or a total, which could make the code loop for hours if it were passed as a count. */
 const MAX_NUMBER = 10_000
 const MAX_KEPT = 16
+/** Only such strings become large. Others mostly name an entry or a peer, and a script needs those to be valid. */
+const CONTENT_NAME = /(text|body|content|data|payload|message|value|document|source|description)s?$/i
+const MAX_REUSED_LENGTH = 200
+
+const isReusable = (value: unknown): boolean =>
+  typeof value === 'string'
+    ? value.length <= MAX_REUSED_LENGTH
+    : typeof value === 'number' && Math.abs(value) <= MAX_NUMBER
 
 /** Values by the name of their parameter or field. */
 export class NamedValues {
@@ -30,7 +40,7 @@ export class NamedValues {
   add(name: string, value: unknown): void {
     if (Array.isArray(value)) for (const item of value) this.add(name, item)
     else if (isRecord(value)) for (const [field, one] of Object.entries(value)) this.add(field, one)
-    else if (typeof value === 'string' || (typeof value === 'number' && Math.abs(value) <= MAX_NUMBER)) {
+    else if (isReusable(value)) {
       const values = getOrInsert(this.#values, name, () => [])
       if (values.length < MAX_KEPT && !values.includes(value as Scalar)) values.push(value as Scalar)
     }
@@ -52,14 +62,21 @@ export class GroupValues {
   /** The first argument of a call usually names an entry, to which other calls refer under other names. */
   readonly #keys = new NamedValues()
   readonly #generators = new Map<GroupService, GeneratedArguments>()
+  readonly #large: LargeValues | undefined
   #isReading = false
   #isInventive = false
 
   /** @param accepted the values of all earlier sequences, to which this one adds its own */
-  constructor(setup: GroupSetup, draws: Generator, accepted: NamedValues) {
+  constructor(setup: GroupSetup, draws: Generator, accepted: NamedValues, large?: LargeValues) {
+    this.#large = large
     this.#setup = setup
     this.#draws = draws
     this.#accepted = accepted
+  }
+
+  /** The number of large values in the arguments so far. */
+  get largeCount(): number {
+    return this.#large?.count ?? 0
   }
 
   /** @param isInventive whether to try strings of other formats than plain names */
@@ -70,7 +87,9 @@ export class GroupValues {
     this.#isInventive = isInventive
     // The author's examples alone would always name the same keys.
     const example = this.#draws.chance(0.5) ? method.name : ''
-    return getOrInsert(this.#generators, service, create).next(method, false, example).args
+    return getOrInsert(this.#generators, service, create)
+      .enlarge(this.#isReading ? undefined : this.#large)
+      .next(method, false, example).args
   }
 
   /** Remembers the values of a call that had an effect. */
@@ -85,6 +104,9 @@ export class GroupValues {
 
   #choose(service: GroupService, kind: 'string' | 'number', name: string): Value {
     const draws = this.#draws
+    const isContent = kind === 'string' && !this.#isReading && CONTENT_NAME.test(name)
+    const large = isContent ? this.#large?.string() : undefined
+    if (large !== undefined) return large
     const reuse = this.#isReading ? 0.9 : 0.25
     const isPlain = (one: Scalar): boolean => !this.#setup.addresses.includes(one as string)
     const mayBeAny = this.#isInventive || this.#isReading

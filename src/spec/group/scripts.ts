@@ -2,9 +2,11 @@
  * Explores a group to find *scripts*, which are sequences of clients' calls that make the peers call each other. A script is
  * generated while it runs on peers of one version, and without faults. A script that shows new behaviour is extended by later ones.
  */
+
 import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
+import { LargeValues } from '../invisibility/large-values.ts'
 import type { ChainMethod, Response } from '../invisibility/paired-histories.ts'
 import { isRecord, listLeaves } from '../invisibility/value-types.ts'
 import { keyOf } from '../model/deep-equality.ts'
@@ -62,6 +64,8 @@ const MAX_POPULATED = 9
 /** A call without an effect is kept only the first few times that it behaves in a certain way. */
 const RARE = 3
 const MAX_SAMPLES = 8
+/** Each item of a list may cause a call between peers. */
+const MAX_ITEMS = 130
 const SEEDS = 2 ** 30
 
 export const nameOf = (service: GroupService, method: string): string => `${service.name}.${method}`
@@ -176,10 +180,19 @@ export class Explorer {
     )
   }
 
-  async generate(phase: Script['phase']): Promise<Script | undefined> {
+  /** @param hasLargeValues whether some arguments are large. Later scripts may extend this one, so such scripts come last. */
+  async generate(phase: Script['phase'], hasLargeValues = false): Promise<Script | undefined> {
     const draws = this.#draws
+    const sizes = [...new Set(this.#setup.objects.map(({ service }) => service))].flatMap(
+      ({ known }) => known.sizes ?? []
+    )
     this.#group = this.#setup.open()
-    this.#values = new GroupValues(this.#setup, draws, this.#accepted)
+    this.#values = new GroupValues(
+      this.#setup,
+      draws,
+      this.#accepted,
+      hasLargeValues ? new LargeValues(draws, sizes, MAX_ITEMS) : undefined
+    )
     this.#calls = []
     try {
       this.#expect(await this.#group.start(1))
@@ -260,14 +273,16 @@ export class Explorer {
   }
 
   #newCall([service, level, method]: Callable, isInventive: boolean): ClientCall {
+    const before = this.#values.largeCount
     const args = this.#values.next(service, method, isInventive)
+    const isLarge = this.#values.largeCount > before
     const objects = this.#setup.objects.filter((one) => one.service === service)
     // An entry is usually on the peer on which an earlier call has named its key.
     const [key] = listLeaves(args)
     const related = this.#effects.filter((call) => listLeaves(call.args).includes(key))
     const near = objects.filter(({ peer }) => related.some((call) => call.object.peer === peer))
     const object = this.#draws.pick(near.length > 0 && this.#draws.chance(0.6) ? near : objects)
-    return { do: 'call', object, level, method, args, seed: 1 + this.#draws.below(SEEDS) }
+    return { do: 'call', object, level, method, args, isLarge, seed: 1 + this.#draws.below(SEEDS) }
   }
 
   /** Repeats a call for the script's other keys, or on the other peers. A call between peers often needs an entry at both ends. */
@@ -290,10 +305,10 @@ export class Explorer {
   #vary(call: ClientCall, callable: Callable): ClientCall {
     const other = this.#newCall(callable, this.#draws.chance(0.4))
     const at = this.#draws.below(call.args.length + 1)
-    if (at === call.args.length) return { ...other, args: call.args }
+    if (at === call.args.length) return { ...other, args: call.args, isLarge: call.isLarge === true }
     const args =
       at < other.args.length ? call.args.with(at, blend(call.args[at], other.args[at], this.#draws)) : other.args
-    return { ...other, object: call.object, args }
+    return { ...other, object: call.object, args, isLarge: call.isLarge === true || other.isLarge === true }
   }
 
   /**

@@ -1,7 +1,9 @@
 /** Defines and formats the findings that the check reports when it tests an upgrade without a specification. */
+
 import { exactDuration } from '../../schedule/duration.ts'
 import { answerKeyOf, argumentText } from '../model/deep-equality.ts'
 import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-histories.ts'
+import { isRecord } from './value-types.ts'
 
 /**
  * How serious a finding is.
@@ -16,7 +18,7 @@ export interface Finding {
   severity: Severity
   /**
    * The kind of finding. `response` means that two peers responded differently. `type` means that a response does not match its
-   * declared type. For `stored`, see `missed-writes.ts`. The last three are found in a group.
+   * declared type. For `stored`, see `missed-writes.ts` and `cross-reads.ts`. The last three are found in a group.
    */
   rule:
     | 'crash'
@@ -41,16 +43,46 @@ export interface Finding {
 }
 
 const MAX_TEXT = 160
+const MAX_ITEMS = 32
 export const MAX_CELL = 70
 export const clipped = (text: string, most = MAX_TEXT): string =>
   text.length > most ? `${text.slice(0, most)}…` : text
 
+/** Lets a reader tell two large values of one size apart (FNV-1a). */
+function checksumText(value: unknown): string {
+  const text = answerKeyOf(value)
+  let sum = 0x811c9dc5
+  for (let at = 0; at < text.length; at++) sum = Math.imul(sum ^ text.charCodeAt(at), 0x01000193)
+  return `checksum ${(sum >>> 0).toString(16)}`
+}
+
+/** Describes a large value by its size, which a clipped text would not show. */
+function abridged(value: unknown): unknown {
+  if (typeof value === 'string' && value.length > MAX_TEXT) return `${value.length} characters, ${checksumText(value)}`
+  if (value instanceof Uint8Array && value.length > MAX_ITEMS) return `${value.length} bytes, ${checksumText(value)}`
+  if (Array.isArray(value))
+    return value.length > MAX_ITEMS
+      ? [`${value.length} items, ${checksumText(value)}`, ...value.slice(0, MAX_ITEMS).map(abridged)]
+      : value.map(abridged)
+  return isRecord(value) ? Object.fromEntries(Object.entries(value).map(([name, one]) => [name, abridged(one)])) : value
+}
+
+export const valueText = (value: unknown): string => answerKeyOf(abridged(value))
+export const argumentsText = (args: readonly unknown[]): string =>
+  clipped(args.map((one) => argumentText(abridged(one))).join(', '), MAX_CELL)
+
+export function describeBrokenLaw(law: string): Finding {
+  const text = `its form breaks a law on a value that generated calls have stored: ${law}`
+  const fix = 'Correct "from" or "to". If the class should never store such a value, make it reject the call.'
+  return { severity: 'different', rule: 'conversion', text, history: [], fix, declare: [] }
+}
+
 export const callText = ({ versions }: ChainSetup, { method, args, level }: ChainCall): string =>
-  `${method.name}(${clipped(args.map(argumentText).join(', '), MAX_CELL)})@${versions[level]!.version}`
+  `${method.name}(${argumentsText(args)})@${versions[level]!.version}`
 
 export function responseText(response: Response | undefined): string {
   if (response === undefined) return ''
-  if (response.kind === 'value') return clipped(answerKeyOf(response.value))
+  if (response.kind === 'value') return clipped(valueText(response.value))
   return `${response.kind === 'error' ? 'throws' : 'fails:'} ${clipped(response.text)}`
 }
 

@@ -3,6 +3,7 @@
 import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
+import type { LargeValues } from './large-values.ts'
 import {
   type Field,
   isRecord,
@@ -19,6 +20,8 @@ export interface KnownValues {
   readonly examples: readonly Value[]
   /** The short strings and small numbers that appear in the code, such as a currency name or a limit. */
   readonly constants: readonly (string | number)[]
+  /** The numbers in the code that may be sizes. @default none */
+  readonly sizes?: readonly number[]
   /** The lists of valid arguments that `upgrade.ts` gives, by method. @default none */
   readonly calls?: Readonly<Record<string, readonly (readonly Value[])[]>>
 }
@@ -36,8 +39,11 @@ export const NUMERIC_NAME =
 const STRING_NAME = /(id|key|name|owner|user|title|text|path|email|tag|label)$/i
 const WHOLE_NAME = /(cents|count|index|offset|quantity)$/i
 export const ID_NAME = /(id|key|token|version|after|cursor|ref)s?$/i
+/** A string with such a name identifies something, and stays short so that later calls find it. */
+const KEY_NAME = /(name|path|owner|user|email|prefix|peer)s?$/i
 /** The maximum number of values to remember from one response. */
 const MAX_LEARNED = 12
+const MAX_REUSED_LENGTH = 200
 
 /**
  * Generates the arguments for one history. It draws from a small set of values, so that different calls hit the same keys. It
@@ -58,6 +64,8 @@ export class GeneratedArguments {
   readonly #seen = new Set<unknown>()
   /** The guessed type of each untyped parameter, by name. A guess stays the same throughout a history. */
   readonly #guessed = new Map<string, ValueType>()
+  /** Supplies some of the strings, bytes and lists, if this history has large values. */
+  #large: LargeValues | undefined
   #isUnusual = false
   #isDistinct = false
   #serial = 0
@@ -82,18 +90,26 @@ export class GeneratedArguments {
     if (known.examples.length > 0 && draws.chance(0.5)) this.learn(draws.pick(known.examples))
   }
 
+  /** Makes some of the later arguments large. */
+  enlarge(large: LargeValues | undefined): this {
+    this.#large = large
+    return this
+  }
+
   /**
    * Generates the arguments for one call.
    * @param isDistinct whether to use previously unused strings and numbers, which makes the state grow
    * @param method the name under which the author may have given examples
    */
-  next(signature: Signature, isDistinct = false, method = ''): { args: Value[]; isUnusual: boolean } {
+  next(signature: Signature, isDistinct = false, method = ''): { args: Value[]; isUnusual: boolean; isLarge: boolean } {
     this.#isUnusual = false
     this.#isDistinct = isDistinct
     const { parameters } = signature
+    const before = this.#large?.count
     const example = this.#pickExample(method, signature)
     const args = example === undefined ? this.#items(parameters) : this.#vary(example, parameters)
-    return { args, isUnusual: this.#isUnusual }
+    const isLarge = this.#large?.count !== before
+    return { args, isUnusual: this.#isUnusual || isLarge, isLarge }
   }
 
   /** Usually returns one of the examples that fit the parameters. The versions of a method may take different parameters. */
@@ -124,6 +140,8 @@ export class GeneratedArguments {
       else if (isRecord(value)) for (const [field, one] of Object.entries(value)) visit(one, field)
       else if (typeof value === 'string' || Number.isSafeInteger(value)) {
         left -= 1
+        // A large string would come back as an ordinary argument, without the allowances for large ones.
+        if (this.#large !== undefined && String(value).length > MAX_REUSED_LENGTH) return
         // Skip large numbers. A timestamp or a large total could make the code loop for hours if it were passed as a count.
         if (typeof value === 'number' && Math.abs(value) > 10_000 && !ID_NAME.test(name) && name !== '') return
         if (!this.#seen.has(value)) this.#returned.push(value)
@@ -168,16 +186,31 @@ export class GeneratedArguments {
       case 'date':
         return new Date(Date.UTC(2026, 6, draws.pick(NUMBERS)))
       case 'bytes':
-        return this.#bytes()
+        return this.#large?.bytes() ?? this.#bytes()
       case 'union':
         return this.#value(draws.pick(type.of), name)
       case 'tuple':
         return this.#items(type.items)
       case 'list':
-        return Array.from({ length: draws.pick([0, 1, 2, 2, 3]) }, () => this.#value(type.of, name))
+        return this.#list(type.of, name)
       case 'object':
         return this.#object(type, name)
     }
+  }
+
+  #list(type: ValueType, name: string): Value[] {
+    const large = this.#large
+    const length = large?.listLength()
+    if (length === undefined)
+      return Array.from({ length: this.#draws.pick([0, 1, 2, 2, 3]) }, () => this.#value(type, name))
+    // The items of a long list are small, and differ so that a lost one shows.
+    const wasDistinct = this.#isDistinct
+    this.#large = undefined
+    this.#isDistinct = true
+    const items = Array.from({ length }, () => this.#value(type, name))
+    this.#large = large
+    this.#isDistinct = wasDistinct
+    return items
   }
 
   #bytes(): Value {
@@ -202,6 +235,9 @@ export class GeneratedArguments {
   #scalar(kind: 'string' | 'number', name: string, usual: readonly Value[]): Value {
     if (this.#choose !== undefined) return this.#choose(kind, name)
     const draws = this.#draws
+    const mayBeLarge = kind === 'string' && !ID_NAME.test(name) && !KEY_NAME.test(name)
+    const large = mayBeLarge ? this.#large?.string() : undefined
+    if (large !== undefined) return large
     const unusual = this.#unusual?.[kind]
     if (unusual !== undefined && draws.chance(0.5)) {
       this.#isUnusual = true

@@ -2,8 +2,10 @@
  * Generates histories of calls for a class that has no specification, and chooses the moments in each history at which peers
  * upgrade. A *level* is the index of a version in the chain.
  */
+
 import type { Generator } from '../../prng.ts'
 import { GeneratedArguments } from './generated-arguments.ts'
+import { LargeValues } from './large-values.ts'
 import {
   type ChainCall,
   type ChainMethod,
@@ -29,6 +31,8 @@ const MANY_REPEATS = 130
 /** Durations slightly longer than a second, a minute, an hour and a day. */
 const DURATIONS_MS = [1_500, 90_000, 90_000, 5_400_000, 129_600_000]
 const MAX_LAST_OBSERVERS = 12
+/** A list can exceed a page of a thousand items. */
+const MAX_ITEMS = 1_100
 const SEEDS = 2 ** 30
 
 export interface HistoryOptions {
@@ -37,7 +41,10 @@ export interface HistoryOptions {
   /** The level of the newest version that is called. If it equals `first`, the peer never upgrades. */
   last: number
   mayBeUnusual: boolean
-  mayBeLarge: boolean
+  /** Whether the history may have very many calls. */
+  mayBeLong: boolean
+  /** Whether some arguments are large. @default false */
+  hasLargeValues?: boolean
   mayRollBack: boolean
   isCallable(level: number, method: ChainMethod): boolean
   /** Called for each call that is omitted from the history because it got no response. */
@@ -80,6 +87,8 @@ export class HistoryGenerator {
     this.#options = options
     this.#level = options.first
     this.#arguments = new GeneratedArguments(draws, setup.known, options.mayBeUnusual)
+    if (options.hasLargeValues === true)
+      this.#arguments.enlarge(new LargeValues(draws, setup.known.sizes ?? [], MAX_ITEMS))
     this.#peer = setup.open()
     this.#all = setup.versions.flatMap(({ methods }, level) =>
       methods.flatMap((method): Callable[] =>
@@ -90,7 +99,7 @@ export class HistoryGenerator {
     const share = draws.pick([0.5, 0.8, 1])
     this.#favoured = this.#all.filter(([level]) => (only ?? level) === level && draws.chance(share))
     this.#isTimed = draws.chance(0.25)
-    this.#isRepetitive = draws.chance(0.15)
+    this.#isRepetitive = options.hasLargeValues !== true && draws.chance(0.15)
   }
 
   async generate(): Promise<GeneratedHistory> {
@@ -167,7 +176,7 @@ export class HistoryGenerator {
     if (served.length === 0) return
     if (this.#isRepetitive && mutators.length > 0 && draws.chance(0.7)) {
       const repeated = draws.pick(mutators)
-      const count = this.#options.mayBeLarge && draws.chance(0.1) ? MANY_REPEATS : REPEATS
+      const count = this.#options.mayBeLong && draws.chance(0.1) ? MANY_REPEATS : REPEATS
       for (let left = count; left > 0; left--) await this.#call(repeated, true)
       return
     }

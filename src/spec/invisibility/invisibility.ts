@@ -2,11 +2,12 @@
  * Tests that an upgrade is invisible to callers (SPEC Q39). The same calls must get the same responses no matter when a
  * peer upgrades, restarts or rolls back. The already released code serves as the specification.
  */
+
 import { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { listUnusedExamples } from './call-examples.ts'
 import { startChain } from './chain-start.ts'
-import { callText, clipped, type Finding } from './findings.ts'
+import { callText, clipped, describeBrokenLaw, type Finding } from './findings.ts'
 import { type GeneratedHistory, HistoryGenerator, type HistoryOptions } from './generated-histories.ts'
 import { findMissedWrites } from './missed-writes.ts'
 import {
@@ -36,6 +37,8 @@ export interface InvisibilityInit extends Suspicion {
   /** Returns true to stop the search early, which is needed for code with slow calls. */
   isOutOfTime(): boolean
   progress(share: number): void
+  /** Is called before the histories with large values. They are left out if it is undefined. */
+  beginLarge?: (() => void) | undefined
 }
 
 export interface MethodEvidence {
@@ -85,7 +88,10 @@ const FORWARD_SHARE = 0.2
 const OWN_HISTORIES = 25
 /** A method that has only thrown in this many histories gets the arguments that the code itself has passed to it. */
 const SAMPLES_FROM_HISTORIES = 15
-const LARGE_FROM_HISTORIES = 500
+const LONG_FROM_HISTORIES = 500
+/** The histories with large values come on top of the others, and each costs about twice as much. */
+const LARGE_SHARE = 0.06
+const MIN_LARGE_HISTORIES = 8
 /** The laws of a form are tested on the entries of this many histories. Later histories mostly store the same values. */
 const LAW_HISTORIES = 100
 
@@ -143,6 +149,7 @@ class Search {
   /** The setup from which histories are generated. It gains examples for the methods that reject generated arguments. */
   #setup: ChainSetup
   #isLawBroken = false
+  #isLarge = false
 
   constructor(init: InvisibilityInit, first: number) {
     this.#init = init
@@ -176,13 +183,7 @@ class Search {
     for (; this.histories < histories && !this.isBroken && !isOutOfTime(); this.histories++) {
       if (this.histories === SAMPLES_FROM_HISTORIES) this.#adoptSamples()
       const mayBeUnusual = this.histories >= histories * ORDINARY_SHARE
-      const history = await this.#generate({ first: this.#first, last: setup.target, mayBeUnusual })
-      await this.#examine(history, 0, history.responses)
-      for (const variant of history.variants) {
-        const responses = await play(setup, variant, 1)
-        await this.#examine(variant, 1, responses)
-        await this.#compare(variant, [history.responses, responses])
-      }
+      await this.#try({ mayBeUnusual })
       progress(this.histories / histories)
     }
     if (this.isBroken) return
@@ -191,6 +192,27 @@ class Search {
     const isCallable = (_: number, method: ChainMethod) => this.#isCallable(method) && !changes.has(method.name)
     const missed = await findMissedWrites(setup, this.#draws, Math.ceil(histories / 4), isCallable)
     if (missed !== undefined) this.findings.push(missed)
+  }
+
+  /** Runs after the other histories, so that a fault is reported with small values if possible. */
+  async runLarge(beginLarge: () => void): Promise<void> {
+    const { histories, isOutOfTime } = this.#init
+    const count = Math.max(MIN_LARGE_HISTORIES, Math.ceil(histories * LARGE_SHARE))
+    beginLarge()
+    this.#isLarge = true
+    for (let left = count; left > 0 && !this.isBroken && !isOutOfTime(); left--)
+      await this.#try({ mayBeUnusual: false, hasLargeValues: true })
+  }
+
+  async #try(values: Pick<HistoryOptions, 'mayBeUnusual' | 'hasLargeValues'>): Promise<void> {
+    const { setup } = this.#init
+    const history = await this.#generate({ first: this.#first, last: setup.target, ...values })
+    await this.#examine(history, 0, history.responses)
+    for (const variant of history.variants) {
+      const responses = await play(setup, variant, 1)
+      await this.#examine(variant, 1, responses)
+      await this.#compare(variant, [history.responses, responses])
+    }
   }
 
   /** Runs only the previous version, with ordinary arguments. */
@@ -236,14 +258,16 @@ class Search {
     return !this.tallyOf(method).isSkipped
   }
 
-  #generate(options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual'>): Promise<GeneratedHistory> {
+  #generate(
+    options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual' | 'hasLargeValues'>
+  ): Promise<GeneratedHistory> {
     // A difference proves nothing if it follows a call to an intentionally changed mutator, so half of the histories avoid
     // those mutators.
     const avoided = this.#draws.chance(0.5) ? this.#suspicion.changes : new Set<string>()
     return new HistoryGenerator(this.#setup, this.#draws, {
       ...options,
       mayRollBack: this.histories >= this.#init.histories * FORWARD_SHARE,
-      mayBeLarge: this.#init.histories >= LARGE_FROM_HISTORIES,
+      mayBeLong: this.#init.histories >= LONG_FROM_HISTORIES,
       isCallable: (_, method) => this.#isCallable(method) && !(method.kind === 'mutator' && avoided.has(method.name)),
       leftOut: (call, response) => this.#noteObstacle(call, response),
       // A form need not handle unusual values such as half a cent.
@@ -252,17 +276,17 @@ class Search {
   }
 
   async #testLaws(level: number, peer: ChainPeer): Promise<void> {
-    if (this.#isLawBroken || this.histories >= LAW_HISTORIES) return
+    const hasNewValues = this.#isLarge || this.histories < LAW_HISTORIES
+    if (this.#isLawBroken || !hasNewValues) return
     const law = await this.#init.setup.findBrokenLaw?.(level, peer.entries())
     if (law === undefined) return
     this.#isLawBroken = true
-    const text = `its form breaks a law on a value that generated calls have stored: ${law}`
-    const fix = 'Correct "from" or "to". If the class should never store such a value, make it reject the call.'
-    this.#report({ severity: 'different', rule: 'conversion', text, history: [], fix, declare: [] })
+    this.#report(describeBrokenLaw(law))
   }
 
   #noteObstacle(call: ChainCall, response: Response): void {
-    if (response.kind !== 'none') return
+    // What stops a large value says nothing about how well the method was tested.
+    if (response.kind !== 'none' || this.#isLarge) return
     const tally = this.tallyOf(call.method)
     tally.obstacle = OBSTACLES[response.obstacle]
     if (response.obstacle !== 'waits') return
@@ -374,6 +398,7 @@ export async function checkInvisibility(init: InvisibilityInit): Promise<Invisib
     return { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings, intended: [], gaps }
   const search = new Search(init, first)
   await search.run()
+  if (init.beginLarge !== undefined) await search.runLarge(init.beginLarge)
   if (search.histories < init.histories && !search.isBroken)
     gaps.push(`${init.histories - search.histories} of ${init.histories} histories, because the calls are slow`)
   const methods = setup.versions.slice(first, setup.target + 1).flatMap(({ version, methods }) =>

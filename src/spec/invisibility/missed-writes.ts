@@ -6,6 +6,7 @@
  * made once through the old version and once through the new version. Only the shapes of the results are compared, because
  * units may differ between the versions.
  */
+
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { callText, type Finding, historyRows, responseText } from './findings.ts'
@@ -46,7 +47,7 @@ export function shapeOf(value: unknown): string {
 const prefixOf = (key: string): string => /^[^/:]*[/:]?/.exec(key)![0]
 
 /** Describes an entry or field that `next` has and `old` lacks, or returns undefined if there is none. */
-function describeMissing(
+export function describeMissing(
   old: Readonly<Record<string, Value>>,
   next: Readonly<Record<string, Value>>
 ): string | undefined {

@@ -3,6 +3,7 @@
  * upgrade at different moments. Whenever one peer changes its version, the other peer restarts, so that both lose their
  * in-memory state at the same points.
  */
+
 import type { Value } from '../../versions/author-api.ts'
 import { answerKeyOf } from '../model/deep-equality.ts'
 import type { KnownValues } from './generated-arguments.ts'
@@ -37,6 +38,8 @@ export interface ChainCall {
   readonly seed: number
   /** Whether the call has an unusual argument, such as an empty string or Infinity. */
   readonly isUnusual?: boolean
+  /** Whether that argument is a large string, byte array or list. */
+  readonly isLarge?: boolean
 }
 
 /** A step in which both peers stop and then start at their given levels. A peer that is already at its level just restarts. */

@@ -2,6 +2,7 @@
  * Turns a failure in a long random history into a finding. Each `judge…` function shrinks the history, rules out
  * causes that are unrelated to the upgrade, and decides how certain the fault is.
  */
+
 import { callText, clipped, type Finding, historyRows, responseText } from './findings.ts'
 import {
   type ChainCall,
@@ -69,7 +70,10 @@ export async function judgeDifference(
     return { call, gap: 'its responses depend on fields that a restart loses' }
   const isUnusual = callsIn(short).some((one) => one.isUnusual === true)
   // JSON cannot represent Infinity, so few callers send it.
-  const isFarFetched = isUnusual && (a?.kind !== b?.kind || callsIn(short).some(({ args }) => hasInfinity(args)))
+  const isInfinite = callsIn(short).some(({ args }) => hasInfinity(args))
+  // A version may set a limit on sizes, but it must still read the large values that were accepted.
+  const readsLarge = !isMutator(call) && call.isLarge !== true && callsIn(short).some((one) => one.isLarge === true)
+  const isFarFetched = isUnusual && !readsLarge && (a?.kind !== b?.kind || isInfinite)
   const isCertain =
     isSameCode &&
     !isUnusual &&

@@ -25,11 +25,16 @@ function textOf(value: unknown, isWhole: boolean): string {
   if (value instanceof Set) return `set(${textsOf(value, isWhole).sort().join()})`
   if (value instanceof Map) return `map(${entriesOf(value, isWhole).sort().join()})`
   if (value instanceof Date) return `date(${value.toJSON() ?? 'invalid'})`
-  if (value instanceof Uint8Array) return `bytes(${value.join()})`
+  if (value instanceof Uint8Array) return `bytes(${bytesText(value)})`
   return `{${fieldsOf(value as Record<string, unknown>, isWhole)
     .sort()
     .join()}}`
 }
+
+/** Listing the bytes of a large value takes a hundred times as long as encoding them. */
+const MAX_LISTED_BYTES = 256
+const bytesText = (bytes: Uint8Array): string =>
+  bytes.length > MAX_LISTED_BYTES ? `base64 ${Buffer.from(bytes).toString('base64')}` : bytes.join()
 
 // These functions use plain loops because the check spends most of its time here.
 function textsOf(values: Iterable<unknown>, isWhole: boolean): string[] {
