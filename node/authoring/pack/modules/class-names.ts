@@ -2,7 +2,7 @@
  * Gives classes their own names back. Every version of a class has the same name, so esbuild numbers them, and stack traces and
  * messages would say `Notes3`. Its option `keepNames` would also slow down the creation of every closure.
  */
-import { SourceMap } from 'node:module'
+import { SourceMap, type SourceMapping } from 'node:module'
 
 const TOP_LEVEL_CLASS = /^var ([\w$]+) = class( _[\w$]+)?( extends .*)? \{$/
 const NAME_COLUMN = 'var '.length
@@ -16,10 +16,10 @@ export function restoreClassNames(module: Uint8Array, sourceMap: Uint8Array): Ui
     if (variable === undefined) return line
     if (inner === undefined && !/\d$/.test(variable)) return line
     map ??= new SourceMap(JSON.parse(decoder.decode(sourceMap)))
-    const { originalSource, name = variable } = map.findEntry(at, NAME_COLUMN) as {
-      originalSource?: string
-      name?: string
-    }
+    const entry = map.findEntry(at, NAME_COLUMN) as Partial<SourceMapping> & { name?: string }
+    // A line inside a template literal has no entry of its own.
+    if (entry.generatedLine !== at || entry.generatedColumn !== NAME_COLUMN) return line
+    const { originalSource, name = variable } = entry
     if (originalSource?.includes('upstart-peer:') !== false) return line
     if (inner === undefined && name === variable) return line
     return `${line} static { Object.defineProperty(this, "name", { value: ${JSON.stringify(name)} }); }`
