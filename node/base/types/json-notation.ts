@@ -97,9 +97,21 @@ function reviveFields(
   return copy ?? record
 }
 
+/** Whether a field such as `kind: 'text'` shows that an object belongs to another alternative of a union. */
+function hasOtherTag(value: Value, type: ValueType): boolean {
+  if (type.kind !== 'object' || !isRecord(value)) return false
+  const isTag = (one: ValueType): boolean => one.kind === 'literal' || (one.kind === 'union' && one.of.every(isTag))
+  return type.fields.some(
+    ({ name, type: declared }) =>
+      isTag(declared) && value[name] != null && misfitOf(value[name], declared) !== undefined
+  )
+}
+
 /** A value that fits an alternative as it is stays unchanged, so a parameter of the type `string | Date` gets a string. */
 function reviveAlternative(value: Value, type: ValueType & { kind: 'union' }, isStrict: boolean): Value {
-  const readings = type.of.map((one) => attempt(() => revive(value, one, isStrict))).filter((one) => one !== value)
+  const tagged = type.of.filter((one) => !hasOtherTag(value, one))
+  const possible = tagged.some(({ kind }) => kind === 'object') ? tagged : type.of
+  const readings = possible.map((one) => attempt(() => revive(value, one, isStrict))).filter((one) => one !== value)
   if (readings.length === 0 || misfitOf(value, type) === undefined) return value
   const fitting = readings.find((one) => !(one instanceof Refusal) && misfitOf(one, type) === undefined)
   // If nothing fits, for example because an optional field is null, the bytes in the other fields must still arrive.

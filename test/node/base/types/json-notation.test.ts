@@ -28,6 +28,10 @@ describe('N34 the JSON notation of values', () => {
         { is: 'text', it: LOOKALIKE }
       ]
     ],
+    [
+      "a: { is: 'event'; at: Date } | { is: 'note'; at: string; by?: string }",
+      { is: 'note', at: '2030-01-31', by: null }
+    ],
     ['a: { base64: string }, b: unknown, c: Uint8Array | { base64: string }', LOOKALIKE, LOOKALIKE, LOOKALIKE],
     ['a: string, b: string | Date, c: string | number', DATE.toJSON(), DATE.toJSON(), 'NaN']
   ]
