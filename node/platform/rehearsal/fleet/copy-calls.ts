@@ -4,7 +4,7 @@ import { CallError } from '../../../../src/errors.ts'
 import { positionAt } from '../../../../src/versions/call-order.ts'
 import { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { ObjectProcess, Outward } from '../../../peer/process-protocol/host.ts'
-import { type FleetAccess, WITHHELD, type Withheld } from './fleet-access.ts'
+import { type FleetAccess, type FleetReply, WITHHELD, type Withheld } from './fleet-access.ts'
 
 type OutwardCall = Parameters<Outward['call']>[0]
 
@@ -12,6 +12,8 @@ type OutwardCall = Parameters<Outward['call']>[0]
 const BUDGET = { calls: 2_000, bytes: 32 * 1024 * 1024 }
 /** A later list may use this multiple, because another version may well make more calls. */
 const HEADROOM = 4
+/** The size of a reply is known only once it has arrived, so further calls wait. Otherwise they would all pass the budget. */
+const MAX_IN_FLIGHT = 16
 /** The positions of requests lie in the past, so they differ from those that the copy assigns to its background work. */
 const POSITION_PREFIX = positionAt(0)
 
@@ -51,6 +53,8 @@ export class CopyCalls {
   #current: RequestCalls | undefined
   #requests = 0
   #left = { ...BUDGET }
+  #inFlight = 0
+  readonly #queued: (() => void)[] = []
 
   /** @param startsWithFleet whether the calls before `serve` get replies */
   constructor(fleet: FleetAccess, startsWithFleet: boolean) {
@@ -95,20 +99,37 @@ export class CopyCalls {
   }
 
   async #send(call: OutwardCall, request: RequestCalls): Promise<Encoded | Withheld> {
+    const reply = await this.#inTurn(() => this.#read(call, request))
+    if (reply.kind === 'withheld') return reply.why
+    if (reply.kind === 'own') return await this.#callCopy(call)
+    request.reads.add(crc32(call.args.bytes, crc32(JSON.stringify([call.class, call.method, call.to]))))
+    if (reply.kind === 'thrown') throw new CallError('ApplicationError', reply.message)
+    return Encoded.from(reply.bytes)
+  }
+
+  async #inTurn(read: () => Promise<FleetReply>): Promise<FleetReply> {
+    if (this.#inFlight < MAX_IN_FLIGHT) this.#inFlight += 1
+    else await new Promise<void>((resolve) => this.#queued.push(resolve))
+    try {
+      return await read()
+    } finally {
+      const next = this.#queued.shift()
+      if (next === undefined) this.#inFlight -= 1
+      else next()
+    }
+  }
+
+  async #read(call: OutwardCall, request: RequestCalls): Promise<FleetReply> {
     // The request will not be compared, so its further calls would only be a load on the fleet.
-    if (request.withheld !== undefined && request !== this.#start) return request.withheld
+    if (request.withheld !== undefined && request !== this.#start) return { kind: 'withheld', why: request.withheld }
     const left = this.#left
-    if (left.calls <= 0 || left.bytes <= 0) return 'budget'
+    if (left.calls <= 0 || left.bytes <= 0) return { kind: 'withheld', why: 'budget' }
     const { class: className, version, method, to, held, timeoutMs, args } = call
     left.calls -= 1
     left.bytes -= args.bytes.length
     const reply = await this.#fleet.read({ class: className, version, method, to, held, timeoutMs, args: args.bytes })
-    if (reply.kind === 'withheld') return reply.why
-    if (reply.kind === 'own') return await this.#callCopy(call)
-    request.reads.add(crc32(args.bytes, crc32(JSON.stringify([className, method, to]))))
-    if (reply.kind === 'thrown') throw new CallError('ApplicationError', reply.message)
-    left.bytes -= reply.bytes.length
-    return Encoded.from(reply.bytes)
+    if (reply.kind === 'result') left.bytes -= reply.bytes.length
+    return reply
   }
 
   async #callCopy({

@@ -156,6 +156,16 @@ describe('Q48: a copy that reads from the fleet', function () {
     assert.match(report.skipped.join(), /get, because .* budget/)
   })
 
+  it('keeps to its budget if a request makes all of its calls at once', async () => {
+    let calls = 0
+    const large = result(new Uint8Array(4 * 1024 * 1024))
+    const code: Scenario['code'] = async ({ key, ask }) =>
+      (await Promise.all(Array.from({ length: 60 }, () => ask('fetch', key).then(() => null)))).length
+    const report = await rehearse({ code, fleet: () => (++calls > 0 ? large : fail()) })
+    assert.ok(calls <= 8 + 16, `${calls} calls`)
+    assert.match(report.skipped.join(), /get, because .* budget/)
+  })
+
   it('gives up a request that keeps waiting, and skips the other requests of its method', async () => {
     let requests = 0
     const code: Scenario['code'] = ({ key, ask }) => {
