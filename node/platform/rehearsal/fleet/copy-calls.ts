@@ -1,4 +1,5 @@
 /** Handles the calls that one copy makes to other objects during a rehearsal (SPEC Q48). */
+
 import { crc32 } from 'node:zlib'
 import { CallError } from '../../../../src/errors.ts'
 import { positionAt } from '../../../../src/versions/call-order.ts'
@@ -51,6 +52,7 @@ export class CopyCalls {
   #process: Pick<ObjectProcess, 'call'> | undefined
   #start: RequestCalls | undefined
   #current: RequestCalls | undefined
+  #hasRefusedStart = false
   #requests = 0
   #left = { ...BUDGET }
   #inFlight = 0
@@ -60,6 +62,11 @@ export class CopyCalls {
   constructor(fleet: FleetAccess, startsWithFleet: boolean) {
     this.#fleet = fleet
     if (startsWithFleet) this.#start = new RequestCalls('')
+  }
+
+  /** Whether the start or the background work has missed a reply, so that the copy may lack data which the live object has. */
+  get isUninformed(): boolean {
+    return this.#hasRefusedStart || this.#start?.withheld !== undefined || this.backgroundCalls > 0
   }
 
   serve(process: Pick<ObjectProcess, 'call'>): void {
@@ -91,7 +98,10 @@ export class CopyCalls {
   }
 
   #findRequest({ position = '' }: OutwardCall): RequestCalls | undefined {
-    if (this.#process === undefined) return this.#start
+    if (this.#process === undefined) {
+      this.#hasRefusedStart ||= this.#start === undefined
+      return this.#start
+    }
     if (this.#current !== undefined && position.startsWith(this.#current.position)) return this.#current
     // The current request may be waiting for this call, for example if the code collects its calls into batches.
     this.backgroundCalls += 1

@@ -2,6 +2,7 @@
  * Repeats the sampled reads at the new version (SPEC Q49). With a form, the old class serves the old clients, so their requests never
  * run the new class. Only an error counts, because units and fields may differ between the versions.
  */
+
 import { isCall, type Sample, type SampledCall } from '../../../peer/daemon/sampling/samples.ts'
 import type { Outcome } from '../coverage.ts'
 import { applyDeclarations, DECLARED, excused, type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
@@ -16,6 +17,8 @@ import { LIVE_DATA } from './unsettled-calls.ts'
 /** An error counts if it occurs this many more times, and the client's own version succeeds before and after each. */
 const RECURRENCES = 3
 
+const UNINFORMED = 'the start or the background work got no replies from other objects, which may be the cause'
+
 type Play = (sample: Sample) => Promise<Observation | undefined>
 type Plan = Pick<RehearsalPlan, 'old' | 'next' | 'declared' | 'isIsolated'>
 
@@ -24,6 +27,8 @@ const subjectOf = ({ method, version }: SampledCall): string => `${method}@${ver
 const placeOf = (call: SampledCall): Place => ({ kind: 'route', name: subjectOf(call) })
 
 export class NewVersionReads {
+  /** Whether the copy may lack data because calls outside of requests were refused. */
+  isUninformed = false
   readonly #plan: Plan
   readonly #returned: SampledCall[] = []
   readonly #thrown: SampledCall[] = []
@@ -78,6 +83,7 @@ export class NewVersionReads {
   #excuse(finding: Finding, method: string): Finding {
     const { declared } = this.#plan
     if (isDeclared(declared.changes, method)) return excused(finding, DECLARED)
+    if (this.isUninformed) return excused(finding, UNINFORMED)
     return mayLackNeeds(this.#plan) ? excused(finding, LACKS_NEEDS) : applyDeclarations(finding, declared)
   }
 }

@@ -385,6 +385,7 @@ export class Replay {
       if (outcome !== 'success' || !this.#newReads.isRepeatable(sample)) continue
       if (performance.now() > endsAt) return void this.#gaps.push({ ...AT_NEW_VERSION, ...NO_TIME })
       await this.#newReads.repeat(sample, play)
+      this.#newReads.isUninformed = target.calls?.isUninformed ?? target.outwardCalls() > 0
     }
   }
 

@@ -1,4 +1,5 @@
 /** The rules for copies that read from the fleet. The host and the fleet are fakes, and each test supplies the code of the versions. */
+
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -201,6 +202,14 @@ describe('Q49: a read at the new version', function () {
     assert.deepEqual(halting(await rehearse({ code, declared })), ['fails get@2 1'])
     assert.deepEqual(halting(await rehearse({ code, declared: { ...declared, changes: ['get@2'] } })), [])
     assert.deepEqual(halting(await rehearse({ code })), [])
+  })
+
+  it('does not halt if the start has caught a refused call, because the copy may lack that data', async () => {
+    const report = await rehearse({ code, declared, start: (ask) => ask('settings', '').catch(() => null) })
+    assert.deepEqual(
+      report.findings.map(({ subject, halts }) => [subject, halts]),
+      [['get@2', false]]
+    )
   })
 
   it('may return anything', async () => {
