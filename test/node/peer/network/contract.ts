@@ -2,6 +2,7 @@
  * The contract tests that every `Network` must pass (SPEC N1, N5). They run against libp2p over loopback and against
  * the in-memory network.
  */
+
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { encode } from '../../../../node/base/encoding/cbor.ts'
@@ -368,7 +369,8 @@ export function networkContract(form: Form): void {
       await until('its session is told', () => entered.includes(a.network.peer))
       await a.network.withdraw(['call'])
       await until('the session ends', () => b.disconnected.length === 1 && !b.network.reachable(a.network.peer))
-      assert.deepEqual(a.network.peers(), [])
+      // Each end of a wire sees it close at its own time.
+      await until('the withdrawn network has no peers', () => a.network.peers().length === 0)
       await assert.rejects(join(b, a), { name: 'WrongFleet' })
       await assert.rejects(join(a, b), { name: 'Unreachable' })
       await assert.rejects(a.network.wire(b.network.peer, b.network.addresses(), 'call'), { name: 'Unreachable' })

@@ -94,7 +94,7 @@ describe('network: sessions', () => {
     const heard: unknown[] = []
     await earlier.handle(protocolOf(FLEET, 'overlay/1.1.0'), (wire) => {
       const reader = new FrameReader(1_000_000)
-      const data = (chunk: Uint8Array) => heard.push(...Array.from(reader.read(chunk), decode))
+      const data = (chunk: Uint8Array) => heard.push(...Array.from(reader.read(chunk), (one) => decode(one)))
       wire.listen({ data, closed: () => undefined })
     })
     hub.join(earlier)
@@ -167,7 +167,7 @@ describe('network: sessions', () => {
     const next = attach()
     next.handlers.drained?.()
     const reader = new FrameReader(1_000_000)
-    const messages = next.sent.flatMap((bytes) => Array.from(reader.read(bytes), decode))
+    const messages = next.sent.flatMap((bytes) => Array.from(reader.read(bytes), (one) => decode(one)))
     const { kind, piece, left } = messages[1] as Record<string, unknown>
     assert.deepEqual(messages[0], { kind: 'want', bundle: '0'.repeat(64), index: 1 })
     assert.deepEqual([kind, piece, Number(left) > 0], ['part', ['0'.repeat(64), 0], true])

@@ -124,7 +124,7 @@ describe('pieces in parts', () => {
     const wire = {
       open: true,
       send: (bytes: Uint8Array) => {
-        sent.push(...Array.from(reader.read(bytes), decode))
+        sent.push(...Array.from(reader.read(bytes), (one) => decode(one)))
         return true
       },
       listen: () => undefined
