@@ -60,7 +60,7 @@ describe('L55: hosts without a sandbox', function () {
     const said = await site.upstart('deploy notes')
     assert.match(said, /warning: without a sandbox on a \S+, b \S+, the responses of Notes.* install bubblewrap/)
     assert.match(said, /checked: a comparison of the migrated data on \w+ \(3 rows, without the rollback\)/)
-    assert.match(said, /not checked: .*responses, the rollback and migrations at the start/)
+    assert.match(said, /not checked: .*responses of Notes, the rollback and migrations at the start/)
   })
 
   it('halt a migration that deletes notes, keep serving all of them, and delete their copies', async () => {
