@@ -133,7 +133,9 @@ export class Guards {
   ): Repaired | undefined {
     const running = this.#context.log.schemaOf(entry.hash).at(object, record.version)
     if (running === undefined || !this.#host.isTakenBack(object, running.entry.hash)) return undefined
-    return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
+    // Figures that are kept only until a route works again describe the past, and a halted version cannot repair that.
+    const recent = report?.awaitsOnlyRoute ? undefined : (report?.recent ?? record.calls?.now)
+    return { isHealthy: record.serving && record.crashes === undefined, recent }
   }
 
   /** Whether a release is not cleared, and no host is left on it that could show whether it works. */

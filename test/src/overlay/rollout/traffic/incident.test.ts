@@ -69,4 +69,16 @@ describe('S62: an alarm about a route that has never worked', () => {
     shop.serve(6, { [CANARY]: [UNKNOWN], [OLD]: [UNKNOWN] }).serve(40)
     assert.equal(shop.hosts.network.annex(OLD, CANARY)!.traffic!['Shop']!.awaitsOnlyRoute, true)
   })
+
+  it('does not let a host whose requests work again take a halted correction (S22)', () => {
+    const shop = new Shop()
+    const faulty = shop.hosts.ship('Shop')
+    const invented = [...'abcdefghijklmnopqrst'].map((letter) => `GET /${letter}y`)
+    shop.serve(6, { [OLD]: invented }).serve(40)
+    shop.ship([faulty]).serve(6, { [CANARY]: PAGES.slice(0, 3) })
+    shop.hosts.state({ what: 'approve', target: shop.hosts.network.world.entries.at(-1)!.hash })
+    assert.deepEqual(shop.hosts.versions('Shop'), [3, 2])
+    shop.serve(6, { [CANARY]: PAGES.slice(0, 3), [OLD]: PAGES })
+    assert.deepEqual(shop.hosts.versions('Shop'), [3, 3])
+  })
 })
