@@ -93,8 +93,8 @@ export interface ShippedRelease extends ReleasePlan {
   readonly triedBy: Set<Machine>
   /** How many retries each of them had when it last did so. */
   readonly retriesAtAttempt: Map<Machine, number>
-  /** The requests that each host has responded to. */
-  readonly requests: Map<number, { successes: number; failures: number }>
+  /** The requests that each host has responded to, and when it last failed most requests of a burst. */
+  readonly requests: Map<number, { successes: number; failures: number; mostFailedAtMs?: number }>
   /** The last crash on each host. `ranMs` is 0 unless it was the second one within an hour. */
   readonly crashes: Map<number, { atMs: number; ranMs: number; process: number }>
   /** When each host last began to serve a later version. */

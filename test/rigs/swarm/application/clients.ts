@@ -86,6 +86,7 @@ export class Clients {
     const counts = getOrInsert(release.requests, machine.index, () => ({ successes: 0, failures: 0 }))
     counts.successes += calls - failed
     counts.failures += failed
+    if (2 * failed > calls) counts.mostFailedAtMs = machine.kernel.now
     const share = failed === calls ? 'all' : 'some'
     if (failed > 0)
       meetVerdict(this.#seen, machine, release, `law 12: ${share} requests of a release fail after it has worked`)

@@ -25,7 +25,7 @@ const LEAST_SUCCESSES = 10
 /** A host needs this long to store and to publish such a fact. */
 const TELLING_LOOKS = 20
 /** A host that has worked for this long reports neither crashes nor failed requests any more. */
-const RECOVERED_LOOKS = 180
+export const RECOVERED_LOOKS = 180
 /** No guard takes so many failed requests without any success for chance. */
 const DECISIVE_FAILURES = 20
 

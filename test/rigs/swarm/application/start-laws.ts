@@ -5,6 +5,7 @@ import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import type { ReleaseFault } from '../../../../sim/swarm/application-episode.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type Chronicle, isWindowOpen, OBJECT, type ShippedRelease } from './chronicle.ts'
+import { LOOK_MS, RECOVERED_LOOKS, type ToldHalt } from './knowledge.ts'
 import {
   findCondemningHalt,
   findCurrent,
@@ -31,7 +32,7 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   const halts = listHalts(seen, machine, release)
   for (const halt of halts) {
     if (isNew && !isCondemned(release, halts)) continue
-    if (isOnlyRepair(seen, machine, release)) continue
+    if (isOnlyRepair(seen, machine, release, halt)) continue
     if (halt.process < machine.process) report(1, ', whose halt it knew before its restart')
     else report(2, `, although ${peerName(halt.reporter)} has not recovered from it`)
   }
@@ -92,8 +93,12 @@ const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
   leaks: 4
 }
 
-/** The troubles that take a host's service down. */
-const OUTAGES = ['errors', 'crashes'] as const
+/** Returns how a host's service is down, as its clients see it. The host needs a while to notice that its requests work again. */
+function listOutages({ troubles, now }: Observations, machine: Machine, own: ShippedRelease): ReleaseFault[] {
+  const failedAtMs = own.requests.get(machine.index)?.mostFailedAtMs ?? Number.NEGATIVE_INFINITY
+  const outages: ReleaseFault[] = now - failedAtMs < RECOVERED_LOOKS * LOOK_MS ? ['errors'] : []
+  return troubles.find('crashes', machine) === undefined ? outages : [...outages, 'crashes']
+}
 
 /** A crash is worse than failing requests, and failing all requests is worse than failing those of one route. */
 function isLesserFault(fault: ReleaseFault | undefined, own: ReleaseFault | undefined): boolean {
@@ -102,15 +107,17 @@ function isLesserFault(fault: ReleaseFault | undefined, own: ReleaseFault | unde
 }
 
 /** Failing requests do not keep a host on a replaced release that is worse (S22), unless the current release could repair it now. */
-function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
+function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease, halt: ToldHalt): boolean {
   const own = seen.chronicle.get(seen.chronicle.installed.get(machine.index) ?? 0)
   if (own === undefined) return false
   // A host cannot tell whether its service is down because of the code, or because of a trouble of its own.
-  const outages = OUTAGES.filter((kind) => seen.troubles.find(kind, machine) !== undefined)
-  if (![own.fault, ...outages].some((one) => isLesserFault(release.fault, one))) return false
+  const outages = listOutages(seen, machine, own)
+  // A release without a fault fails requests only because of a trouble, and is then no worse than a service that is down.
+  const isNoWorse = release.fault === undefined && outages.length > 0 && !halt.isOfCrashes
+  if (!isNoWorse && ![own.fault, ...outages].some((one) => isLesserFault(release.fault, one))) return false
   if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
   const current = findCurrent(seen, machine)
-  if (current === undefined || current.version < own.version) return true
+  if (current === undefined || current === release || current.version < own.version) return true
   return current.fault !== undefined || findObstacle(seen, machine, current) !== undefined
 }
 
