@@ -16,6 +16,7 @@ import { firstWave } from '../../../schedule/canaries-and-waves.ts'
 import type { Facts } from '../../../schedule/facts.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
+import { SmallMap } from '../../../small-map.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import {
   fitLines,
@@ -106,11 +107,11 @@ export class Rehearsals {
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
   readonly #host: Host
-  readonly #plans = new Map<string, Plan>()
-  readonly #ofRuns = new Map<string, RunRehearsal>()
+  readonly #plans = new SmallMap<string, Plan>()
+  readonly #ofRuns = new SmallMap<string, RunRehearsal>()
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
-  readonly #published = new Map<string, ObjectState['failures']>()
+  readonly #published = new SmallMap<string, ObjectState['failures']>()
   /** The revision that the published results reflect. */
   #publishedRevision = 0
 

@@ -15,6 +15,7 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
+import { SmallMap } from '../../../small-map.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { changedFields } from '../../protocol/annex.ts'
@@ -89,12 +90,12 @@ export class CodeFaults {
   readonly #owner: FaultOwner
   readonly #context: PeerContext
   /** For each object and caller, the calls in which no adapter of a version that is being rolled out took part. */
-  readonly #baselines: Map<string, CallCounts>
+  readonly #baselines: SmallMap<string, CallCounts>
   /** For each object and missing method, the entry of the first version that has called the method. */
-  readonly #firstCallers: Map<string, string>
+  readonly #firstCallers: SmallMap<string, string>
   /** For each object, the end of the upgrade log at the time when this peer began to count its calls. */
-  readonly #unwatched: Map<string, number>
-  readonly #counts = new Map<string, CallCounts>()
+  readonly #unwatched: SmallMap<string, number>
+  readonly #counts = new SmallMap<string, CallCounts>()
   #faults: ReadonlyMap<string, PublishedFault>
   #storedAt: number
 
@@ -102,10 +103,10 @@ export class CodeFaults {
     const stored = snapshot.get(CALL_BASELINES) as StoredBaselines | undefined
     this.#owner = owner
     this.#context = owner.context
-    this.#baselines = new Map(stored?.callers)
-    this.#firstCallers = new Map(stored?.missing)
-    this.#unwatched = new Map(stored?.unwatched)
-    this.#faults = new Map(snapshot.get(CODE_FAULTS) as [string, PublishedFault][] | undefined)
+    this.#baselines = new SmallMap(stored?.callers)
+    this.#firstCallers = new SmallMap(stored?.missing)
+    this.#unwatched = new SmallMap(stored?.unwatched)
+    this.#faults = new SmallMap(snapshot.get(CODE_FAULTS) as [string, PublishedFault][] | undefined)
     this.#storedAt = owner.context.time
     if (this.#faults.size > 0) this.#publish()
   }
@@ -247,7 +248,7 @@ export class CodeFaults {
   }
 
   #keep(faults: readonly (readonly [string, PublishedFault])[]): void {
-    this.#faults = new Map(faults)
+    this.#faults = new SmallMap(faults)
     this.#context.outbox.persist(CODE_FAULTS, faults)
     this.#publish()
   }
