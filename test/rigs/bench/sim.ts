@@ -58,10 +58,10 @@ const HOUR_MS = 3_600_000
 const AFTER_MS = 60_000
 /** The extra time that a fleet is given, after the end of the schedule, for all peers to upgrade. */
 const LATEST_MS = 30 * 60_000
-/** The options that `upstart sim` uses, but with a larger share of the memory. */
+/** The options that `upstart sim` uses, but with a larger share of the memory. The rest is needed for the census and the young generation. */
 const NODE_OPTIONS = [
   '--expose-gc',
-  `--max-old-space-size=${Math.min(Math.floor((0.9 * totalmem()) / 2 ** 20), mappableMib())}`,
+  `--max-old-space-size=${Math.min(Math.floor((0.8 * totalmem()) / 2 ** 20), mappableMib())}`,
   ...HEAP_OPTIONS
 ]
 /** The fanout of the push epidemic that serves as the baseline for propagation times. */
