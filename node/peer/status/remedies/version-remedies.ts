@@ -272,9 +272,13 @@ function listStepsToCorrect(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
   const isSpreading = isServed(upgrade) && hasHostsBehind(status, upgrade)
   const isInTheWay = upgrade.standing === 'on trial' && (isSpreading || precedesNextMigration(status, upgrade))
   const stopped = findObstructing(status, object)?.release ?? (isInTheWay ? upgrade : undefined)
-  const text = 'correct it, and deploy again'
-  if (stopped === undefined) return listStepsToDeploy(status, upgrade, text)
-  return [stepToAbort(findFirstToAbort(status, stopped)), stepToDeploy(status, upgrade, text)]
+  return listStepsToDeploy(
+    status,
+    upgrade,
+    'correct it, and deploy again',
+    [],
+    stopped && findFirstToAbort(status, stopped)
+  )
 }
 
 /** Returns the option that gets past a release of this service that is not faulty, if that is in the way of the next one. */
@@ -357,26 +361,37 @@ function findQueuedBehind(status: Known, object: string, stranded: readonly Peer
 /**
  * Returns the steps that deploy the next release. A host that has failed to install a good release is no reason to abort that one
  * (C61), but the next `migrateOnce` would wait for the host forever (L50).
- * @param replaced a release that waits for such a host, and has to be aborted
+ * @param stopped a release that has to be aborted first
  */
 function listStepsToDeploy(
   status: Known,
   upgrade: LoggedUpgrade,
   text: string,
   flags: string[] = [],
-  replaced?: LoggedUpgrade
+  stopped?: LoggedUpgrade
 ): RemedyStep[] {
   const { object } = upgrade.classes[0]!
-  const stranded = listStranded(status, object)
+  // A host that has failed to install an aborted release is not stranded, and `deploy` would refuse to pass it.
+  const remaining = {
+    ...status,
+    log: status.log.filter(({ version }) => version < (stopped?.version ?? Number.POSITIVE_INFINITY))
+  }
+  const stranded = listStranded(remaining, object)
+  const abort = (release?: LoggedUpgrade): RemedyStep[] => (release === undefined ? [] : [stepToAbort(release)])
   if (stranded.length === 0 || !usesMigrateOnce(status, object))
-    return [...listStepsToUnblockRun(status, upgrade, stranded), stepToDeploy(status, upgrade, text, flags)]
+    return [
+      ...abort(stopped),
+      ...listStepsToUnblockRun(remaining, upgrade, stranded),
+      stepToDeploy(status, upgrade, text, flags)
+    ]
   const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
   const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
   const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
   const isUpdated = listUnaware(listServiceHosts(status, object)).length === 0
   const update = isUpdated ? [] : [step('update the peers', upstart`host update`)]
-  const queued = findQueuedBehind(status, object, stranded) ?? replaced
-  return [...(queued === undefined ? [] : [stepToAbort(queued)]), ...update, deploy]
+  const queued = findQueuedBehind(status, object, stranded)
+  const isEarlier = queued !== undefined && remaining.log.includes(queued)
+  return [...abort(isEarlier ? queued : stopped), ...update, deploy]
 }
 
 /** Returns the option that signs a waiting release again, if its run waits for hosts that cannot install the preceding release. */
@@ -475,9 +490,12 @@ export const goOnAtOnce = (when: string, version: number): RemedyOption =>
 /** A release that waits for a faulty one may already contain the fix, so its contents need not change. */
 export function signAsCorrection(status: Known, waiting: LoggedUpgrade, when: string | null): RemedyOption {
   const stopped = findObstructing(status, waiting.classes[0]!.object)?.release
-  const text = 'deploy again, which signs the release as a correction'
-  if (stopped === undefined) return option('replace', when, ...listStepsToDeploy(status, waiting, text))
-  return option('replace', when, stepToAbort(findFirstToAbort(status, stopped)), stepToDeploy(status, waiting, text))
+  const text = 'deploy the release again as a correction'
+  return option(
+    'replace',
+    when,
+    ...listStepsToDeploy(status, waiting, text, [], stopped && findFirstToAbort(status, stopped))
+  )
 }
 
 /** Whether the run of a release waits until hosts have the code of a version, directly or through the runs before it (L50). */

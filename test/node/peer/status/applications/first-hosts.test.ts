@@ -10,7 +10,11 @@ import {
   type PlannedRelease
 } from '../../../../../node/peer/status/applications/first-hosts.ts'
 import { findOtherCanary, listStranded } from '../../../../../node/peer/status/applications/host-risks.ts'
-import { offerOtherCanary, passStranded } from '../../../../../node/peer/status/remedies/version-remedies.ts'
+import {
+  correctObstructing,
+  offerOtherCanary,
+  passStranded
+} from '../../../../../node/peer/status/remedies/version-remedies.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
 import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
 import type { Remedy } from '../../../../../src/remedy.ts'
@@ -206,6 +210,17 @@ describe('a host that has failed to install the good release', () => {
     }
     assert.deepEqual(advise(['b', 'c']), ['abort 3', 'deploy --migrate-without b'])
     assert.deepEqual([advise(['c']), advise(['b'], 3)], [[], []])
+  })
+
+  it('L50: is passed by the correction of a suspect release, unless it has failed to install only that one', () => {
+    const advise = (host: Host): string[] => {
+      const health = [{ object: OBJECT, versions: [{ version: 3, suspect: 'version' }] }]
+      const suspect = { standing: 'good', fault: undefined, migrateOnce: {} } as Partial<LoggedUpgrade>
+      const status = fleetOf([BROKEN, host], suspect, { health } as Partial<Status>)
+      return listCommands(correctObstructing(status, status.log[2], null))
+    }
+    assert.deepEqual(advise(STRANDED), ['abort 3', 'deploy --migrate-without b'])
+    assert.deepEqual(advise({ failed: [{ version: 3, reason: '' }] }), ['abort 3', 'deploy'])
   })
 })
 
