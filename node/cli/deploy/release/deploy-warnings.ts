@@ -5,6 +5,7 @@ import { checkMissingNetwork } from '../../../authoring/application/guess/networ
 import { checkNodePins } from '../../../authoring/application/guess/node-pins.ts'
 import { Project } from '../../../authoring/application/guess/project.ts'
 import type { ReleaseRecord } from '../../../authoring/application/packed-release.ts'
+import { readCommitOf } from '../../../authoring/application/release-contents.ts'
 import type { ReleaseHistory, ServiceVersion } from '../../../authoring/application/release-history.ts'
 import type { ReleaseHosts } from '../../../authoring/application/release-hosts.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
@@ -100,11 +101,23 @@ async function readContents(history: ReleaseHistory, one: ServiceVersion): Promi
   }
 }
 
-export async function warnOfFailedContents({ history, record }: Release): Promise<string[]> {
+/** Returns what a release has in common with an earlier one. Without that one's code, its description still tells the commit. */
+async function findLikeness({ history, record }: Release, one: ServiceVersion): Promise<string | undefined> {
+  const contents = await readContents(history, one)
+  if (contents !== undefined) return contents === record.contents ? 'contents' : undefined
+  const earlier = readCommitOf(one.entry.content.description)
+  if (earlier === undefined || earlier.hasUncommitted || record.hasUncommitted) return undefined
+  return record.commit?.startsWith(earlier.hash) ? 'commit' : undefined
+}
+
+export async function warnOfFailedContents(release: Release): Promise<string[]> {
+  const { history } = release
   const failed = history.versions.filter((one) => describeFate(history, one) !== undefined)
-  for (const one of failed.slice(-COMPARED_FAILURES).toReversed())
-    if ((await readContents(history, one)) === record.contents)
-      return [`this release has the same contents as version ${one.version}, which ${describeFate(history, one)}`]
+  for (const one of failed.slice(-COMPARED_FAILURES).toReversed()) {
+    const likeness = await findLikeness(release, one)
+    if (likeness !== undefined)
+      return [`this release has the same ${likeness} as version ${one.version}, which ${describeFate(history, one)}`]
+  }
   return []
 }
 

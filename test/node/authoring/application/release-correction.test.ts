@@ -109,6 +109,23 @@ describe('a release with the contents of an earlier one', () => {
     assert.deepEqual(await warn([{}, {}], [[3]]), [])
   })
 
+  it('U34: is compared by its commit once the peers have deleted the code of that one', async () => {
+    const commit = 'a'.repeat(40)
+    const warnWithout = (description: string, record: object): Promise<string[]> => {
+      const history = historyOf([{}, { replaces: [2] }], [[3]])
+      const { remote, entry } = history.versions[1]!
+      Object.assign(remote, { isLost: async () => true })
+      Object.assign(entry.content, { description })
+      return warnOfFailedContents({ history, record: { commit, hasUncommitted: false, ...record } } as never)
+    }
+    assert.deepEqual(await warnWithout('aaaaaaa Change the page', {}), [
+      'this release has the same commit as version 2, which was replaced by a correction'
+    ])
+    for (const record of [{ commit: 'b'.repeat(40) }, { commit: null }, { hasUncommitted: true }])
+      assert.deepEqual(await warnWithout('aaaaaaa Change the page', record), [])
+    assert.deepEqual(await warnWithout('aaaaaaa with uncommitted changes Change the page', {}), [])
+  })
+
   it('U34: can correct a version that the operator gives up, although it is not faulty', async () => {
     const history = historyOf([{}], [[1]])
     assert.equal(await findCorrection(history), undefined)
