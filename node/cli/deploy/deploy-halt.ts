@@ -8,6 +8,7 @@ import { peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
 import { isAcceptable } from '../../peer/status/report/peer-status.ts'
 import { listHalting, type PeerRehearsal } from '../../peer/status/report/rehearsal-status.ts'
 import type { Status } from '../../peer/status/report/status.ts'
+import { describeShare } from '../../peer/status/rollout/forecast.ts'
 import type { RehearsalDetails } from '../../platform/rehearsal/daemon/results.ts'
 import { describeFirstFailure, type FirstFailure } from '../../platform/rehearsal/report.ts'
 import { peerOfHost } from '../context/context-file.ts'
@@ -84,8 +85,10 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   // A version that this command is about to roll back does not wait for the operator.
   const label = isDecided || outcome === 'rolled back' ? 'failed' : outcome
   const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
-  // On a terminal, the share of upgraded peers gets a line of its own.
-  const verdict = Number.isFinite(columns) ? text.replace('; ', '\n  ') : text
+  // The share of upgraded peers gets a line of its own on a terminal. After a rollback, it would no longer be true.
+  const share = describeShare(forecast)
+  const separator = Number.isFinite(columns) ? '\n  ' : '; '
+  const verdict = text.replace(`${share}; `, isDecided ? '' : share + separator)
   return [
     ...stated.map((one) => steps.fit(one)),
     ...(firstFailure === undefined ? [] : [steps.fit(`  ${describeFirstFailure(firstFailure)}`)]),

@@ -142,6 +142,9 @@ function describeMissingHosts({ peers }: Status, { classes }: LoggedUpgrade): st
   return isRunning ? `no known peer has the label of ${names}` : `no known peer hosts ${names}`
 }
 
+export const describeShare = ({ version, done, of }: Pick<Forecast, 'version' | 'done' | 'of'>): string =>
+  `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
+
 function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   const { version, classes } = upgrade
   const hosted = classes.flatMap(({ object }) => listHosted(status, object).map((peer) => ({ peer, object })))
@@ -154,7 +157,7 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   const verdict = countsOnlyReachable(status, upgrade, hosted)
     ? judgeReachable(status, upgrade, hosted)
     : judgeAll(status, upgrade, hosted, behind)
-  const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
+  const share = describeShare({ version, done, of })
   return { ...verdict, done, of, text: verdict.text === undefined ? share : `${share}; ${verdict.text}` }
 }
 

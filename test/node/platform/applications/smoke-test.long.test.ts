@@ -89,7 +89,7 @@ describe('smokeTest on real peers', function () {
     const { out, error } = await fleet.sign('deploy', '--undo-on-failure', '--for', '90s', '--settle', '1s')
     assert.match(
       error + out,
-      /cause: the smoke test has not finished within 2s: waiting\nfailed: .*version 3 was rolled back/s
+      /cause: the smoke test has not finished within 2s: waiting\nfailed: the smoke test .*version 3 was rolled back/s
     )
     assert.equal((await fleet.status()).log[3]!.smokeTest, undefined)
   })
