@@ -1,6 +1,6 @@
 /** Which host tries a release first, on simulated peers with the product's own status and commands (SPEC S69, S70, L50). */
 import assert from 'node:assert/strict'
-import { foreseeMigrationWait } from '../../../../node/cli/deploy/release/migration-notice.ts'
+import { announceMigrationWait, foreseeMigrationWait } from '../../../../node/cli/deploy/release/migration-notice.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import type { RemedyOption } from '../../../../src/remedy.ts'
@@ -105,6 +105,26 @@ describe('the first host of a simulated release', function () {
     const commands = foresee()!.remedy.map((one) => printAndRead(one).map(({ args }) => args.join(' ')))
     assert.deepEqual(commands, [['wait 2'], [`deploy --migrate-without ${id}`], ['hasten 3']])
     assert.equal(foresee(id), undefined)
+  })
+
+  it('L50: such a migration is announced before the question, and only a "no" keeps it from being signed', async () => {
+    await strand()
+    const schedule = { constraints: [{ kind: 'migrateOnce', host: site.hosts[0]!.id }] }
+    const history = { fleet: { status: site.status() }, object: OBJECT }
+    const release = { history, definition: { version: 3, classes: [{ schedule }] }, good: { version: 2 } }
+    const announce = async (answer: string | undefined, options = {}): Promise<string[]> => {
+      const events: string[] = []
+      const ask = async () => {
+        events.push('question')
+        return answer
+      }
+      const report = { warnOfMigrationWait: () => events.push('warning') }
+      await announceMigrationWait({ terminal: { ask }, options } as never, release as never, report)
+      return events
+    }
+    for (const answer of ['yes', undefined]) assert.deepEqual(await announce(answer), ['warning', 'question'])
+    await assert.rejects(announce('no'), { problem: /^nothing was signed/ })
+    assert.deepEqual(await announce('no', { dryRun: true }), ['warning'])
   })
 
   it('L50: no wait is foreseen while the preceding release is merely under way', async () => {

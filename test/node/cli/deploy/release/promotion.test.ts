@@ -1,8 +1,9 @@
 /** SPEC U43: `deploy --from`, with real repositories and bundles, but without peers. */
 import assert from 'node:assert/strict'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import fc from 'fast-check'
 import { downloadContents, readPromoted } from '../../../../../node/authoring/application/promoted-contents.ts'
 import { writeArchive } from '../../../../../node/authoring/application/release-archive.ts'
 import { readWhole } from '../../../../../node/authoring/application/release-files.ts'
@@ -13,6 +14,7 @@ import { chooseGood, chooseOrigin, findMissedBreak } from '../../../../../node/c
 import { checkPromotion } from '../../../../../node/cli/deploy/release/promotion-checks.ts'
 import { createArchive } from '../../../../../node/peer/bundles/archive.ts'
 import { RECORD_FILE } from '../../../../../node/peer/bundles/release-record.ts'
+import { Refusal, toRefusal } from '../../../../../src/errors.ts'
 import { step } from '../../../../../src/remedy.ts'
 import {
   type ApplicationProgram,
@@ -263,6 +265,71 @@ describe('the promotion of a release', function () {
     await staging.deploy(app)
     assert.deepEqual((await promote()).notes, [])
   })
+
+  /** Each change adds a file of its own, so the files of a release or a checkout tell which changes it has. */
+  const listChanges = (paths: readonly string[]): string[] => paths.filter((one) => one.startsWith('change-')).sort()
+  const STEPS = ['commit', 'branch', 'stage', 'stage edits', 'hotfix', 'merge', 'squash', 'promote', 'promote']
+
+  /** @returns what has become of each promotion */
+  async function playHistory(steps: readonly string[]): Promise<string[]> {
+    app = new Repository(mkdtempSync(join(top, 'app-')))
+    app.commit('start', { [SERVICE_FILE]: SETTINGS, 'server.js': '' })
+    staging = new Fleet()
+    production = new Fleet()
+    const listOwn = (): string[] => listChanges(readdirSync(app.directory))
+    const outcomes: string[] = []
+    let staged: string[] = []
+    let running: string[] = []
+    let hasSquashed = false
+    app.git('branch', 'idea')
+    for (const fleet of [staging, production]) await fleet.deploy(app)
+    for (const [at, what] of steps.entries()) {
+      const change = { [`change-${at}`]: `${at}\n` }
+      if (what === 'branch') app.git('checkout', '--quiet', 'idea')
+      if (['commit', 'branch', 'hotfix'].includes(what)) app.commit(what, change)
+      if (what === 'stage edits') app.write(change)
+      if (what === 'merge') app.git('merge', '--quiet', '--no-edit', 'idea')
+      if (what === 'squash') {
+        app.git('merge', '--quiet', '--squash', 'idea')
+        app.commit('squashed')
+        hasSquashed = true
+      }
+      if (what === 'hotfix') await production.deploy(app)
+      if (what === 'hotfix') running = listOwn()
+      if (['branch', 'stage', 'stage edits'].includes(what)) {
+        await staging.deploy(app)
+        staged = listOwn()
+        app.git('clean', '--quiet', '--force')
+        app.git('checkout', '--quiet', 'main')
+      }
+      if (what !== 'promote') continue
+      const isSound = staged.every((one) => listOwn().includes(one)) && running.every((one) => staged.includes(one))
+      const result = await promote().catch(toRefusal)
+      outcomes.push(result instanceof Refusal ? result.code : 'shipped')
+      // After a squash merge, equal files no longer prove that one commit has the changes of another.
+      if (result instanceof Refusal) assert.ok(!isSound || hasSquashed, result.problem)
+      if (result instanceof Refusal) continue
+      assert.ok(isSound, `a checkout with [${listOwn()}] has replaced [${running}] with [${staged}]`)
+      assert.deepEqual(listChanges(result.release.contents.files.map(({ path }) => path)), staged)
+      await production.add(result.release)
+      running = staged
+    }
+    return outcomes
+  }
+
+  for (const [numRuns, tag] of [
+    [6, ''],
+    [150, ' @long']
+  ] as const)
+    it(`U43: ships nothing that the checkout lacks and takes back no fix, in ${numRuns} random histories${tag}`, async () => {
+      const histories = fc.array(fc.constantFrom(...STEPS), { minLength: 6, maxLength: 9 })
+      const outcomes = new Set<string>()
+      const play = async (steps: string[]): Promise<void> => {
+        for (const one of await playHistory([...steps, 'promote'])) outcomes.add(one)
+      }
+      await fc.assert(fc.asyncProperty(fc.noBias(histories), play), { seed: 1, numRuns })
+      assert.deepEqual([...outcomes].sort(), ['CheckFailed', 'StaleParent', 'shipped'])
+    }).timeout(600_000)
 
   it('U43: finds a breaking change until this fleet has its adapter', async () => {
     const breaking = { adapter: 'a'.repeat(64) }
