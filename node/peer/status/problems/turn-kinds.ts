@@ -7,6 +7,7 @@ import { describeUnreadyGroup, findStoppedMember, findUnreadyGroups } from '../h
 import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../remedies/peer-remedies.ts'
 import {
   awaitsRepair,
+  awaitsReplacement,
   findRepairObstacle,
   forceMember,
   forceRestart,
@@ -156,6 +157,9 @@ export const TURN_KINDS = {
       const stalled = status.peers.find((one) => one.peer === peer)
       const uncorrected = stalled === undefined ? [] : listUncorrected(status, stalled, object!).map((one) => one.peer)
       const isTheirFault = `if the replaced version on ${namesIn(status, uncorrected)} makes it lose its readiness`
+      // Brief lapses never make a correction a repair (X5), so members that flap in turns can keep each other from stopping.
+      const awaitsCorrection = stalled !== undefined && awaitsReplacement(status, stalled, object!)
+      const isKeptWaiting = `if unready members keep it from its correction, and the cluster can do without ${nameIn(status, peer!)}`
       return [
         ...(uncorrected.length > 0 ? [forceRestart(object!, isTheirFault)] : []),
         ...(facts.isOnHost
@@ -166,6 +170,7 @@ export const TURN_KINDS = {
           version!,
           facts.isDraining ? 'if "beforeStop" or "drain.within" is wrong' : 'if the version is faulty'
         ),
+        ...(awaitsCorrection && !facts.isDraining ? [forceMember(status, object!, peer!, isKeptWaiting)] : []),
         facts.isDraining
           ? forceRestart(object!, 'if the drained or unready members may stop all the same')
           : option('repair', 'once a cause on its host is corrected', step('restart it', upstart`restart ${object!}`))

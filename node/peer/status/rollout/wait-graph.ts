@@ -5,7 +5,7 @@
 
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { reportsTrouble } from '../../../../src/overlay/protocol/recorded-kill.ts'
-import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../../../src/overlay/protocol/turn.ts'
+import { type AwaitedMembers, NO_AWAITED_MEMBERS, readUnreadiness } from '../../../../src/overlay/protocol/turn.ts'
 import { isRunHalted } from '../applications/migration-runs.ts'
 import { findStoppedMember } from '../health/unready-groups.ts'
 import type { ProblemKind } from '../problems/kinds.ts'
@@ -185,7 +185,8 @@ export class WaitGraph {
   #judge(peer: PeerStatus, object: string, record: ObjectRecord): Blocker | 'blocked' | undefined {
     if (isStranded(record)) return 'blocked'
     // A hand-over is the only part of a switch that names a wait.
-    if (isSwitching(record) && record.why === undefined) return undefined
+    if (isSwitching(record) && record.why === undefined)
+      return record.phase === 'warming' && this.#staysStalled(peer, object) ? 'blocked' : undefined
     // The record of a server with a lasting fault states that fault. Whether its repair gets a permit is among the problems.
     const isHidden = peer.conditions?.[object] !== undefined && !awaitsRepair(this.#status, peer, object)
     const hidden = isHidden ? findHiddenWait(peer, object) : undefined
@@ -213,6 +214,15 @@ export class WaitGraph {
       if (blocker !== undefined) return blocker
     }
     return this.#looksAhead ? this.#judgePermit(peer, object) : undefined
+  }
+
+  /** A member counts the others again after its preparation, and not even a repair ignores one whose lapse is brief (SPEC X5). */
+  #staysStalled(peer: PeerStatus, object: string): boolean {
+    if (this.findProblem(peer.peer, object)?.kind !== 'stalled-stop') return false
+    return assumeAwaited(this.#status, peer).some((id) => {
+      const member = this.#peers.get(id)
+      return member?.objects[object]?.serving === false && readUnreadiness(member, object) === undefined
+    })
   }
 
   #judgePermit(peer: PeerStatus, object: string): Blocker | undefined {

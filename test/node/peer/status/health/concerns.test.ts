@@ -115,6 +115,33 @@ describe('concerns', () => {
     )
   })
 
+  describe('a member that flaps after its restart, and keeps the permit while its correction waits', () => {
+    beforeEach(() => {
+      status.head = { version: 3, hash: 'c'.repeat(64) }
+      status.log.push({ ...status.log[1]!, ...status.head, replaces: [status.log[1]!.hash] })
+      for (const [at, peer] of status.peers.entries()) {
+        Object.assign(peer, { group: 'db', name: `db-${at + 1}`, head: status.head })
+        const why = { kind: 'ready', peers: [] }
+        Object.assign(records()[at]!, { phase: 'waiting', target: 3, serving: false, why })
+      }
+      const turn = { purpose: 'restart', stage: 'recovering', since: Date.parse(status.at) / 1000, hasFailed: true }
+      Object.assign(status.peers[0]!, { turn, holdsPermit: true, conditions: { IntSet: 'stalled' } })
+    })
+
+    it('X23: can be forced to take the correction', () => {
+      const { remedy } = withProblems(status).fleetProblems!.find(({ kind }) => kind === 'stalled-stop')!
+      assert.match(JSON.stringify(remedy), /"--force","--host","db-1"/)
+    })
+
+    it('C51: is not moving during a preparation that the lapse of another member will cancel', () => {
+      Object.assign(records()[0]!, { phase: 'warming', why: undefined })
+      const state = () => withRemedies(status).forecast!.state
+      assert.equal(state(), 'needs-operator')
+      Object.assign(records()[1]!, { serving: true, why: { kind: 'permit', peers: [status.peers[0]!.peer] } })
+      assert.equal(state(), 'moving')
+    })
+  })
+
   it('a member that is drained and cannot stop is reported together with the member that is down', () => {
     const [drained, hung] = status.peers.map((peer, at) => Object.assign(peer, { group: 'db', name: `db-${at + 1}` }))
     drained!.conditions = { IntSet: 'stalled' }
