@@ -6,6 +6,7 @@
 
 import { memoize } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
+import type { CallCounts } from '../../schedule/traffic-comparison.ts'
 import { listOf } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
 import { UpgradeLog } from '../../upgrade/log.ts'
@@ -38,6 +39,8 @@ export interface ObjectView {
   readonly waitProperties: WaitProperties
   /** The call statistics that it publishes in the annex. */
   readonly publishedTraffic: TrafficReport | undefined
+  /** Its recent calls, if it publishes those that raised an alarm instead (SPEC S62). */
+  readonly callsDuringAlarm: CallCounts | undefined
   /** Returns the versions below `version` that need a past simulation object. Retired versions are excluded. */
   pastOf(version: number): readonly number[]
   /** Returns the object's current part of this peer's record. */

@@ -1,5 +1,6 @@
 /** One object on this peer: its durable state, and the parts that act on it (SPEC L). */
 
+import type { CallCounts } from '../../../schedule/traffic-comparison.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -97,6 +98,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   }
   get publishedTraffic(): TrafficReport | undefined {
     return this.traffic?.published
+  }
+  get callsDuringAlarm(): CallCounts | undefined {
+    return this.traffic?.callsDuringAlarm
   }
   get busy(): boolean {
     return this.state.phase.name === 'warming' || BEGUN.has(this.state.phase.name)

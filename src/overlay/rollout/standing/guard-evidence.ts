@@ -15,7 +15,7 @@ import {
   type PeerTraffic,
   type Repaired
 } from '../../../schedule/guard.ts'
-import { describeFailures, MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
+import { type CallCounts, describeFailures, MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion, type VersionFacts } from '../../../upgrade/version-facts.ts'
@@ -67,12 +67,14 @@ export class Guards {
   /** Returns the evidence for this peer's own guard. */
   evidence(entry: Entry, object: string): readonly Evidence[] {
     const known = this.#ofOthers(entry, object)
-    const own = this.#context.objects.get(object)?.record()
-    if (own === undefined) return this.#withCensus(known, entry, object)
+    const hosted = this.#context.objects.get(object)
+    if (hosted === undefined) return this.#withCensus(known, entry, object)
+    const own = hosted.record()
     // Use the live values, because the view has this peer's record and annex only as they were last sent.
     const report = this.#traffic(this.#context.self, object, own)
     const behind = [...(known.behind ?? []), ...withCalls(this.#context.self, own, report)]
-    return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
+    const repairs = this.#repaired(own, report, entry, object, hosted.callsDuringAlarm)
+    return this.#withCensus({ ...known, behind, repairs }, entry, object)
   }
 
   /** Returns the halt that the evidence of all known peers calls for, including this peer's. Faults of later releases do not count. */
@@ -124,17 +126,20 @@ export class Guards {
     return trafficAt(peer === self ? annex : this.#view.annexes.get(peer)?.annex, object, version)
   }
 
-  /** Returns the health of an object that runs a version that has been taken back, and undefined for any other object. */
+  /**
+   * Returns the health of an object that runs a version that has been taken back, and undefined for any other object.
+   * @param current replaces the counts that an alarm keeps from a past outage (S62). Other peers know only whether it is over.
+   */
   #repaired(
     record: ObjectRecord,
     report: TrafficReport | undefined,
     entry: Entry,
-    object: string
+    object: string,
+    current: Partial<CallCounts> | undefined = report?.awaitsOnlyRoute && { failed: 0 }
   ): Repaired | undefined {
     const running = this.#context.log.schemaOf(entry.hash).at(object, record.version)
     if (running === undefined || !this.#host.isTakenBack(object, running.entry.hash)) return undefined
-    // Figures that are kept only until a route works again describe the past, and a halted version cannot repair that.
-    const recent = report?.awaitsOnlyRoute ? undefined : (report?.recent ?? record.calls?.now)
+    const recent = report === undefined ? record.calls?.now : { ...report.recent, ...current }
     return { isHealthy: record.serving && record.crashes === undefined, recent }
   }
 

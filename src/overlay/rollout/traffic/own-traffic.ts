@@ -12,6 +12,7 @@
 import { conditionsOf, type Slower, type Worse } from '../../../schedule/schedule.ts'
 import {
   CALLS_FAIL,
+  type CallCounts,
   DEFAULT_SLOWER,
   DEFAULT_WORSE,
   deviation,
@@ -41,6 +42,7 @@ import { showsCleared } from '../../protocol/release-facts.ts'
 import { TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
+import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import { addFailures, markAbandoned } from './abandoned-requests.ts'
 import { type AlarmWindow, ageAlarm, beginAlarm, markBrief } from './brief-failures.ts'
@@ -162,6 +164,7 @@ export interface TrafficOwner {
   readonly host: {
     readonly releases: {
       readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined
+      readonly releaseMemory?: { readonly ledger: Pick<ReleaseLedger, 'horizonOf'> } | undefined
       isTakenBack(object: string, entry: string): boolean
     }
   }
@@ -554,6 +557,11 @@ export class ObjectTraffic {
     return this.#published
   }
 
+  get callsDuringAlarm(): CallCounts | undefined {
+    const { incident, ...plain } = this.#history
+    return incident && pickCounts(figuresIn(plain, undefined).recent)
+  }
+
   /**
    * The call counts in the record, which guards of every release read. Changes to them cause messages, so they are present only
    * if a guard uses them.
@@ -602,7 +610,9 @@ export class ObjectTraffic {
     const { annex, log } = this.#context
     const entry = log.at(version)
     if (entry === undefined || version >= state.current!.version) return false
-    return showsCleared(annex.releases, entry) && !host.releases.isTakenBack(state.object, entry.hash)
+    // The facts of a release are forgotten once three later ones have been cleared.
+    const isForgotten = version < (host.releases.releaseMemory?.ledger.horizonOf(state.object) ?? 0)
+    return (isForgotten || showsCleared(annex.releases, entry)) && !host.releases.isTakenBack(state.object, entry.hash)
   }
 
   #reviewFigures(now: number): number {

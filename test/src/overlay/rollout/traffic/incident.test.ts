@@ -70,7 +70,7 @@ describe('S62: an alarm about a route that has never worked', () => {
     assert.equal(shop.hosts.network.annex(OLD, CANARY)!.traffic!['Shop']!.awaitsOnlyRoute, true)
   })
 
-  it('does not let a host whose requests work again take a halted correction (S22)', () => {
+  it('does not let a host whose requests work again install a halted correction (S22)', () => {
     const shop = new Shop()
     const faulty = shop.hosts.ship('Shop')
     const invented = [...'abcdefghijklmnopqrst'].map((letter) => `GET /${letter}y`)
