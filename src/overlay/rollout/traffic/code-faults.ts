@@ -16,6 +16,7 @@ import {
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../../small-map.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { changedFields } from '../../protocol/annex.ts'
@@ -115,23 +116,30 @@ export class CodeFaults {
     const { log } = this.#context
     const release = log.schema.at(object, version)
     if (release === undefined) return
+    this.#beginCounting()
     const key = `${object} ${method}`
-    const first = this.#firstCallers.get(key)
-    const firstVersion =
-      first === undefined || this.#owner.isTakenBack(object, first) ? undefined : log.get(first)?.version
+    const firstVersion = this.#findExcusing(object, log.get(this.#firstCallers.get(key) ?? ''))
     if (firstVersion === undefined || version < firstVersion) {
       setAsNewest(this.#firstCallers, key, release.entry.hash, MAX_ROWS)
       this.#storeBaselines()
     } else if (firstVersion < version) return
     const suspect = { object, release, source: method.slice(0, MAX_SOURCE_LENGTH) }
-    if (!this.#wasWatching(suspect)) return
+    if (!this.#wasWatching(object, version)) return
     const { failed } = this.#count(suspect, calls, calls)
     if (failed >= DECISIVE_FAILURES && this.#isGuarded(object, release)) this.#raise(suspect, { failed, error })
+  }
+
+  /** A version that has been taken back excuses no missing method, unless this peer cannot know whether that version introduced it. */
+  #findExcusing(object: string, first: Entry | undefined): number | undefined {
+    if (first === undefined) return undefined
+    const isToBlame = this.#owner.isTakenBack(object, first.hash) && this.#wasWatching(object, first.version)
+    return isToBlame ? undefined : first.version
   }
 
   onAdapted(window: AdaptedCalls): void {
     const { object, caller, isSent, called, executed } = window
     const source = `${isSent ? 'sent' : 'served'} ${caller}`
+    this.#beginCounting()
     // Older past adapters are not judged again, because they were judged during the roll-out of their own versions.
     const lowest = called < executed ? executed : executed + 1
     const suspects = this.#context.log.schema
@@ -179,16 +187,27 @@ export class CodeFaults {
     return sum
   }
 
+  /** A peer whose first call comes on a cleared version has nothing to compare with, although it has run earlier versions. */
+  #beginCounting(): void {
+    if (this.#baselines.size + this.#firstCallers.size > 0) return
+    const { objects, log } = this.#context
+    for (const [object, unwatched] of [...this.#unwatched]) {
+      const running = log.schema.at(object, objects.get(object)?.state.current?.version ?? 0)
+      if (running === undefined || running.version <= unwatched) continue
+      if (this.#owner.standings.at(object, running).isCleared) this.#unwatched.set(object, running.version)
+    }
+  }
+
   /** Whether this peer counted calls before it received the version. Otherwise it cannot know which calls have always failed. */
-  #wasWatching({ object, release }: Suspect): boolean {
+  #wasWatching(object: string, version: number): boolean {
     // A peer that only calls the object has counted those calls since its first object began to run.
     const unwatched = this.#unwatched.get(object) ?? Math.min(...this.#unwatched.values())
-    return release.version > unwatched
+    return version > unwatched
   }
 
   /** The hosts that have cleared a version may have had a baseline, so their verdict outweighs one without it. */
-  #mayJudgeWithoutBaseline(suspect: Suspect): boolean {
-    return this.#wasWatching(suspect) && !this.#owner.standings.at(suspect.object, suspect.release).isCleared
+  #mayJudgeWithoutBaseline({ object, release }: Suspect): boolean {
+    return this.#wasWatching(object, release.version) && !this.#owner.standings.at(object, release).isCleared
   }
 
   /** Whether a fault would stop some host on an older version from installing this one. */
