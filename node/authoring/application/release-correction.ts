@@ -12,7 +12,7 @@ import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { MAX_EARLIER_IRREVERSIBLE } from '../../peer/bundles/release-record.ts'
 import { listRecordedIrreversible } from '../../peer/status/remedies/server-rollback.ts'
 import { leaveVersion, needsReplacement, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
-import { standingOf } from '../../peer/status/report/logged-standing.ts'
+import { findAbortedOrigin, standingOf } from '../../peer/status/report/logged-standing.ts'
 import { findLogged } from '../../peer/status/report/logged-versions.ts'
 import { hostsService, isGone, nameOf, waitOf } from '../../peer/status/report/peer-status.ts'
 import { findOpenAbort } from '../../peer/status/rollout/upgrade-end.ts'
@@ -38,7 +38,9 @@ function findStopped(history: ReleaseHistory, givenUp: number): ServiceVersion |
   const firstFaulty = Math.min(givenUp, history.fleet.firstFaulty ?? givenUp)
   const standing = history.versions.filter((one) => !history.isTakenBack(one))
   const isStopped = ({ version }: ServiceVersion): boolean =>
-    version >= firstFaulty || standingOf(status, version) === 'faulty'
+    version >= firstFaulty ||
+    standingOf(status, version) === 'faulty' ||
+    findAbortedOrigin(status, version) !== undefined
   const reached = standing.findLastIndex(
     (one) => history.isInstalled(one) || findLogged(status, one.version)?.standing === 'good'
   )

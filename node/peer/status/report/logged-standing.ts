@@ -4,8 +4,9 @@ import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
 import { findAwaited } from '../../../../src/upgrade/standing/migration-order.ts'
 import { type Judgement, judgeVersion, type Standing } from '../../../../src/upgrade/standing/standing.ts'
 import { findLogged } from './logged-versions.ts'
+import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
-import { type Observed, readRunStage, readServiceEvidence } from './status-evidence.ts'
+import { type Observed, originOf, readRunStage, readServiceEvidence } from './status-evidence.ts'
 
 const PRECEDENCE: readonly Standing[] = ['withdrawn', 'faulty', 'on trial', 'good']
 
@@ -47,6 +48,15 @@ export function findWaitingMigration(status: Observed, upgrade: LoggedUpgrade): 
   return awaited && findWaitingMigration(status, findLogged(status, awaited.version)!)
 }
 
+/** Returns the aborted release that a rollback restores, if a host lacks it. That host can reach the rollback only through it. */
+export function findAbortedOrigin(status: Observed, version: number): number | undefined {
+  const origin = findLogged(status, originOf(status, version))
+  if (origin === undefined || origin.version === version || origin.fault?.cause !== 'aborted') return undefined
+  const { object } = origin.classes[0]!
+  const held = status.peers.flatMap((peer) => (isGone(peer) ? [] : (peer.objects[object]?.version ?? [])))
+  return held.some((one) => one > 0 && one < origin.version) ? origin.version : undefined
+}
+
 /** Returns the faulty release for which a later one waits, because that one was not signed as its correction (L50). */
 export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): number | undefined {
   // A peer that reports no standing does not wait for a faulty release.
@@ -57,5 +67,6 @@ export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): num
   if (awaited === undefined) return undefined
   if (awaited.mayBeServed && upgrade.release?.lagging === undefined) return undefined
   const preceding = findLogged(status, awaited.version)!
-  return preceding.standing === 'faulty' ? preceding.version : findAwaitedFaulty(status, preceding)
+  if (preceding.standing === 'faulty') return preceding.version
+  return findAbortedOrigin(status, preceding.version) ?? findAwaitedFaulty(status, preceding)
 }
