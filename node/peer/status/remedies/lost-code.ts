@@ -1,11 +1,12 @@
 /** The ways on if no reachable peer has the code of a version (SPEC B12). None of them touches the data of a host. */
 
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
+import { commandToLift } from '../../../../src/statements/describe.ts'
 import { readKind } from '../applications/logged-kind.ts'
-import type { LoggedUpgrade } from '../report/status.ts'
+import type { LoggedUpgrade, Status } from '../report/status.ts'
 import { findNewestOf, stepToDeploy } from './version-remedies.ts'
 
-type Known = Parameters<typeof stepToDeploy>[0]
+type Known = Parameters<typeof stepToDeploy>[0] & Partial<Pick<Status, 'pauses'>>
 
 export const START_HOLDER: RemedyOption = option(
   'repair',
@@ -35,6 +36,12 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
   const inject = option('repair', null, step('send its upgrade file again', upstart`inject v${version}.upgrade`))
   const upgrade = status.log.find((one) => one.version === version)
   if (upgrade === undefined) return [inject, START_HOLDER]
+  // Hosts stop at a paused release, although the peers have deleted its code for a later one.
+  const pauses = status.pauses?.filter(({ target }) => target === upgrade.hash) ?? []
+  const lift = pauses.map((one) =>
+    step(`lift the pause, so that the hosts skip version ${version}`, commandToLift(one))
+  )
+  if (upgrade.release?.stage === 'superseded' && lift.length > 0) return [option('proceed', null, ...lift)]
   if (readKind(status.log, upgrade) !== undefined) return [...adviseOnRelease(status, upgrade), START_HOLDER]
   const earlier = { log: status.log.filter((one) => one.version < version) }
   // Only its bundle tells whether a first version comes from a service file.
