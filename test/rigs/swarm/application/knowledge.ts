@@ -25,7 +25,7 @@ const LEAST_SUCCESSES = 10
 /** A host needs this long to store and to publish such a fact. */
 const TELLING_LOOKS = 20
 /** A host that has worked for this long reports neither crashes nor failed requests any more. */
-export const RECOVERED_LOOKS = 180
+const RECOVERED_LOOKS = 180
 /** No guard takes so many failed requests without any success for chance. */
 const DECISIVE_FAILURES = 20
 
@@ -36,7 +36,7 @@ export interface ToldHalt {
   readonly version: number
   readonly reporter: number
   /** A report of crashes ends when the process stays up, even if the release has another fault that nobody has reported. */
-  readonly isOfCrashes: boolean
+  readonly kind: 'installation' | 'crashes' | 'requests'
   /** The process of the told peer that first had the report. */
   readonly process: number
   /** When the report was last known to be true, and how many retries its reporter had by then. Both are 0 for an old record. */
@@ -91,7 +91,7 @@ export class Knowledge {
 
   /** Adds a halt that the peer has read, or that another peer had to pass on. */
   inherit(halt: ToldHalt): void {
-    const key = `${halt.reporter} ${halt.version} ${halt.isOfCrashes}`
+    const key = `${halt.reporter} ${halt.version} ${halt.kind}`
     const known = this.halts.get(key)
     if (known !== undefined && known.confirmedAtMs >= halt.confirmedAtMs) return
     this.halts.set(key, { ...halt, process: known?.process ?? this.#machine.process })
@@ -184,7 +184,7 @@ export class Knowledge {
     this.inherit({
       version: release.version,
       reporter: index,
-      isOfCrashes: true,
+      kind: 'crashes',
       process: this.#machine.process,
       confirmedAtMs: crash.atMs,
       retries: 0
@@ -211,8 +211,9 @@ export class Knowledge {
       const isFresh = reporter.up && reporter.record === signed
       const isConfirmed = isFresh && this.#count(`${key} ${reporter.process} ${retries}`) > 2
       const age = isConfirmed ? { confirmedAtMs: reporter.kernel.now, retries } : { confirmedAtMs: 0, retries: 0 }
-      const isOfCrashes = version === record.version && !failsRequests
-      this.inherit({ version, reporter: reporter.index, isOfCrashes, process: this.#machine.process, ...age })
+      const ofRunning = failsRequests ? 'requests' : 'crashes'
+      const kind = version > record.version ? 'installation' : ofRunning
+      this.inherit({ version, reporter: reporter.index, kind, process: this.#machine.process, ...age })
     }
   }
 

@@ -54,9 +54,9 @@ export const isGood = ({ chronicle, told }: Observations, { index }: Machine, re
 /** Lists the halts of a release that a peer has been told, and that nothing can have ended. */
 export function listHalts({ chronicle, told }: Observations, { index }: Machine, release: ShippedRelease): ToldHalt[] {
   if (!release.isGuarded) return []
-  return [...told[index]!.halts.values()].filter(({ version, reporter, isOfCrashes, confirmedAtMs, retries }) => {
+  return [...told[index]!.halts.values()].filter(({ version, reporter, kind, confirmedAtMs, retries }) => {
     if (version !== release.version) return false
-    const recoveries = isOfCrashes ? release.stayedUpAtMs : release.recoveredAtMs
+    const recoveries = kind === 'crashes' ? release.stayedUpAtMs : release.recoveredAtMs
     if ((recoveries.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (chronicle.listOrders('retry', release).length > retries) return false
     if (chronicle.areFindingsAccepted(release, reporter)) return false

@@ -5,7 +5,7 @@ import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import type { ReleaseFault } from '../../../../sim/swarm/application-episode.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type Chronicle, isWindowOpen, OBJECT, type ShippedRelease } from './chronicle.ts'
-import { LOOK_MS, RECOVERED_LOOKS, type ToldHalt } from './knowledge.ts'
+import type { ToldHalt } from './knowledge.ts'
 import {
   findCondemningHalt,
   findCurrent,
@@ -22,6 +22,8 @@ import { findFailedTest } from './smoke-law.ts'
 const SWITCH_MS = 2000
 /** The beginning of a run reaches all neighbours within this time. */
 const SPREADING_MS = 10_000
+/** A host withdraws its alarm within 30 s of the requests that show its recovery (S62), and those come in bursts. */
+const RECOVERY_MS = 60_000
 
 export function judgeStart(seen: Observations, machine: Machine, release: ShippedRelease): void {
   const { chronicle, journal } = seen
@@ -93,10 +95,10 @@ const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
   leaks: 4
 }
 
-/** Returns how a host's service is down, as its clients see it. The host needs a while to notice that its requests work again. */
+/** Lists the ways in which a host's service is down, as its clients see it. */
 function listOutages({ troubles, now }: Observations, machine: Machine, own: ShippedRelease): ReleaseFault[] {
   const failedAtMs = own.requests.get(machine.index)?.mostFailedAtMs ?? Number.NEGATIVE_INFINITY
-  const outages: ReleaseFault[] = now - failedAtMs < RECOVERED_LOOKS * LOOK_MS ? ['errors'] : []
+  const outages: ReleaseFault[] = now - failedAtMs < RECOVERY_MS ? ['errors'] : []
   return troubles.find('crashes', machine) === undefined ? outages : [...outages, 'crashes']
 }
 
@@ -113,7 +115,7 @@ function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRele
   // A host cannot tell whether its service is down because of the code, or because of a trouble of its own.
   const outages = listOutages(seen, machine, own)
   // A release without a fault fails requests only because of a trouble, and is then no worse than a service that is down.
-  const isNoWorse = release.fault === undefined && outages.length > 0 && !halt.isOfCrashes
+  const isNoWorse = release.fault === undefined && outages.length > 0 && halt.kind === 'requests'
   if (!isNoWorse && ![own.fault, ...outages].some((one) => isLesserFault(release.fault, one))) return false
   if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
   const current = findCurrent(seen, machine)
