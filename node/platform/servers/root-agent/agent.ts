@@ -5,7 +5,6 @@
  * Requests that change something run one at a time. A request that has begun is completed even if the peer disconnects, so a
  * crash of the peer never interrupts dpkg.
  */
-import { createInterface } from 'node:readline'
 import type { Duplex, Readable } from 'node:stream'
 import { Apt } from './apt.ts'
 import { Correctable } from './correctable.ts'
@@ -281,9 +280,14 @@ class Session {
       if (connection.writableLength < MAX_UNREAD_BYTES)
         writeMessage(connection, { line: line.slice(0, MAX_JOURNAL_LINE) })
     }
-    createInterface({ input: this.#journal })
-      .on('line', send)
-      .on('error', (error: Error) => send(`the journal cannot be read: ${error.message}`))
+    // Node's `readline` would also split at U+2028 and U+2029.
+    let rest = ''
+    this.#journal.setEncoding('utf8').on('data', (chunk: string) => {
+      const lines = (rest + chunk).split(/\r?\n/)
+      rest = lines.pop()!.slice(0, MAX_JOURNAL_LINE)
+      for (const line of lines) send(line)
+    })
+    this.#journal.on('error', (error: Error) => send(`the journal cannot be read: ${error.message}`))
   }
 }
 

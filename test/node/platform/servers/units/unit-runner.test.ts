@@ -362,8 +362,9 @@ describe('a server under its own unit', function () {
 
   it('X35: each restart by systemd counts once as a crash, with the end of the journal', async () => {
     let process = await takeOver()
-    host.journal.write('assertion failed\n')
+    for (const chunk of ['one\u2028line\nasser', 'tion failed\n']) host.journal.write(chunk)
     await until(() => said.includes('assertion failed'))
+    assert.ok(said.includes('one\u2028line'))
     for (const restarts of [1, 2]) {
       host.end('signal')
       // The first crash is seen while systemd waits, and the second one only after the restart.
