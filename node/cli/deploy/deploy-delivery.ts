@@ -17,6 +17,7 @@ import { suspectOf } from '../../peer/status/health/fleet-health.ts'
 import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { findNewestOf } from '../../peer/status/remedies/version-remedies.ts'
 import type { Status, Suspect } from '../../peer/status/report/status.ts'
+import { describeShare } from '../../peer/status/rollout/forecast.ts'
 import { readIntactEntry } from '../authoring/fleet-upgrades.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
 import { undo } from '../authoring/undo.ts'
@@ -249,7 +250,7 @@ export class Delivery {
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
     const undoes = this.#steps.options.undoOnFailure === true && outcome !== 'done'
     const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
-    if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
+    if (undoes && isBlamed(waited.json)) return await this.#undo(answer, describeShare(waited.json.forecast))
     if (!undoes) return answer
     const { halt, suspect } = waited.json
     const ofGuard =
@@ -273,11 +274,11 @@ export class Delivery {
     return await read()
   }
 
-  async #undo(failed: Answer): Promise<Answer> {
+  async #undo(failed: Answer, share: string): Promise<Answer> {
     const { connect, options, terminal } = this.#steps
     const { version, rollbackFile: path, correction } = this.#init
     const notUndone = (why: string, remedy: Remedy): Answer =>
-      withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
+      withNextSteps({ ...failed, text: `${failed.text}\n${share}, and was not rolled back: ${why}` }, remedy)
     const status = withProblems(await this.#readAfterMigration())
     // An application is independent of the other services, so only a later release of its own keeps it from being rolled back.
     const failing = status.log.find((one) => one.version === version)
