@@ -159,7 +159,7 @@ export const TURN_KINDS = {
       const isTheirFault = `if the replaced version on ${namesIn(status, uncorrected)} makes it lose its readiness`
       // Brief lapses never make a correction a repair (X5), so members that flap in turns can keep each other from stopping.
       const awaitsCorrection = stalled !== undefined && awaitsReplacement(status, stalled, object!)
-      const isKeptWaiting = `if unready members keep it from its correction, and the cluster can do without ${nameIn(status, peer!)}`
+      const isKeptWaiting = `if unready members keep ${nameIn(status, peer!)} from installing the correction, and the cluster can run without it`
       return [
         ...(uncorrected.length > 0 ? [forceRestart(object!, isTheirFault)] : []),
         ...(facts.isOnHost

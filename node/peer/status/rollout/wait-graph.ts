@@ -71,13 +71,19 @@ function findAwaitedByUpgrade(status: Status, peer: PeerStatus, object: string):
   if (serving && crashes === undefined) return NO_AWAITED_MEMBERS
   const stopsNothing = version === 0 || peer.conditions?.[object] === 'stopped'
   if (stopsNothing) return NO_AWAITED_MEMBERS
-  const upgrade = status.log.find((one) => one.version === target)
+  const limit = findRollingLimit(status, peer, object)
+  if (limit === undefined) return NO_AWAITED_MEMBERS
+  const unsteady = status.log.find((one) => one.version === target)!.replaces.length === 0 ? object : undefined
+  return { peers: assumeAwaited(status, peer, unsteady), limit }
+}
+
+/** Returns how many members the schedule of an object's target lets be unavailable at once. */
+function findRollingLimit(status: Status, peer: PeerStatus, object: string): number | undefined {
+  const upgrade = status.log.find((one) => one.version === peer.objects[object]!.target)
   const name = upgrade?.classes.find((one) => one.object === object)?.name ?? object
   const constraints = upgrade?.schedules?.[name]?.constraints ?? []
   const limits = constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
-  if (limits.length === 0) return NO_AWAITED_MEMBERS
-  const unsteady = upgrade!.replaces.length === 0 ? object : undefined
-  return { peers: assumeAwaited(status, peer, unsteady), limit: Math.min(...limits) }
+  return limits.length === 0 ? undefined : Math.min(...limits)
 }
 
 const findAwaitedByTurn = (status: Status, peer: PeerStatus): AwaitedMembers =>
@@ -216,13 +222,14 @@ export class WaitGraph {
     return this.#looksAhead ? this.#judgePermit(peer, object) : undefined
   }
 
-  /** A member counts the others again after its preparation, and not even a repair ignores one whose lapse is brief (SPEC X5). */
+  /** A member checks the others again after its preparation. A briefly unready member then blocks even a repair (SPEC X5). */
   #staysStalled(peer: PeerStatus, object: string): boolean {
     if (this.findProblem(peer.peer, object)?.kind !== 'stalled-stop') return false
-    return assumeAwaited(this.#status, peer).some((id) => {
+    const lapsed = assumeAwaited(this.#status, peer).filter((id) => {
       const member = this.#peers.get(id)
       return member?.objects[object]?.serving === false && readUnreadiness(member, object) === undefined
     })
+    return lapsed.length >= (findRollingLimit(this.#status, peer, object) ?? 1)
   }
 
   #judgePermit(peer: PeerStatus, object: string): Blocker | undefined {
