@@ -101,7 +101,7 @@ async function readContents(history: ReleaseHistory, one: ServiceVersion): Promi
   }
 }
 
-/** Returns what a release has in common with an earlier one. Without that one's code, its description still tells the commit. */
+/** Returns what a release has in common with an earlier one. The description of a deleted release still names its commit. */
 async function findLikeness({ history, record }: Release, one: ServiceVersion): Promise<string | undefined> {
   const contents = await readContents(history, one)
   if (contents !== undefined) return contents === record.contents ? 'contents' : undefined

@@ -109,7 +109,7 @@ describe('a release with the contents of an earlier one', () => {
     assert.deepEqual(await warn([{}, {}], [[3]]), [])
   })
 
-  it('U34: is compared by its commit once the peers have deleted the code of that one', async () => {
+  it("U34: is compared by its commit once the peers have deleted the earlier release's code", async () => {
     const commit = 'a'.repeat(40)
     const warnWithout = (description: string, record: object): Promise<string[]> => {
       const history = historyOf([{}, { replaces: [2] }], [[3]])

@@ -280,7 +280,6 @@ describe('the promotion of a release', function () {
     const outcomes: string[] = []
     let staged: string[] = []
     let running: string[] = []
-    let hasSquashed = false
     app.git('branch', 'idea')
     for (const fleet of [staging, production]) await fleet.deploy(app)
     for (const [at, what] of steps.entries()) {
@@ -292,7 +291,6 @@ describe('the promotion of a release', function () {
       if (what === 'squash') {
         app.git('merge', '--quiet', '--squash', 'idea')
         app.commit('squashed')
-        hasSquashed = true
       }
       if (what === 'hotfix') await production.deploy(app)
       if (what === 'hotfix') running = listOwn()
@@ -306,8 +304,7 @@ describe('the promotion of a release', function () {
       const isSound = staged.every((one) => listOwn().includes(one)) && running.every((one) => staged.includes(one))
       const result = await promote().catch(toRefusal)
       outcomes.push(result instanceof Refusal ? result.code : 'shipped')
-      // After a squash merge, equal files no longer prove that one commit has the changes of another.
-      if (result instanceof Refusal) assert.ok(!isSound || hasSquashed, result.problem)
+      if (result instanceof Refusal) assert.ok(!isSound, result.problem)
       if (result instanceof Refusal) continue
       assert.ok(isSound, `a checkout with [${listOwn()}] has replaced [${running}] with [${staged}]`)
       assert.deepEqual(listChanges(result.release.contents.files.map(({ path }) => path)), staged)
