@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { Refusal } from '../../../../src/errors.ts'
-import { advise, option, type RemedyStep, step, upstart } from '../../../../src/remedy.ts'
+import { advise, option, type Remedy, type RemedyStep, step, upstart } from '../../../../src/remedy.ts'
 import {
   downloadContents,
   type PromotedRelease,
@@ -47,6 +47,16 @@ function findTrouble(history: ReleaseHistory, good: ServiceVersion): string | un
   return status.halts?.some(({ version }) => version === good.version) === true ? 'halted' : undefined
 }
 
+/** `wait` would return as soon as all hosts run the release, although its soak goes on. */
+const adviseOnTrial = (version: number, from: string): Remedy => [
+  option(
+    'wait',
+    null,
+    step('try again after its soak, once the status calls it good', upstart`status --context ${from}`)
+  ),
+  option('force', 'if you have tested it yourself', step('end the soak', upstart`hasten ${version} --context ${from}`))
+]
+
 /** Returns the version that the other fleet runs. @throws Refusal unless that version is good there */
 export function chooseGood(history: ReleaseHistory, name: string, from: string): ServiceVersion {
   const { newest, fleet } = history
@@ -56,9 +66,8 @@ export function chooseGood(history: ReleaseHistory, name: string, from: string):
   const standing = standingOf(fleet.status, version) ?? 'unknown'
   const state = standing === 'good' ? findTrouble(history, newest) : standing
   if (state === undefined) return newest
-  const wait = advise('wait', 'wait for its outcome', upstart`wait ${version} --context ${from}`)
   throw new Refusal('CheckFailed', `version ${version} of ${name} is ${state}, and only a good release is promoted`, {
-    ...(standing === 'on trial' && { fix: wait })
+    ...(standing === 'on trial' && { fix: adviseOnTrial(version, from) })
   })
 }
 

@@ -152,6 +152,10 @@ describe('the promotion of a release', function () {
       staging.status.log[0]!.standing = standing
       await assert.rejects(promote(), { name: 'CheckFailed', problem: new RegExp(`is ${standing},`) })
     }
+    staging.status.log[0]!.standing = 'on trial'
+    await assert.rejects(promote(), {
+      fix: /^try again after its soak.*tested it yourself.*upstart hasten 1 --context file$/
+    })
     staging.status.log[0]!.standing = 'good'
     staging.status.peers[0]!.objects = {}
     await assert.rejects(promote(), { name: 'CheckFailed', problem: /is held back/ })
