@@ -21,6 +21,7 @@ import type { PromotedRelease } from '../../../authoring/application/promoted-co
 import { type ReleaseContents, shortCommit } from '../../../authoring/application/release-contents.ts'
 import { type ReleaseFile, readWhole } from '../../../authoring/application/release-files.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
+import { findApplication } from '../../../authoring/pack/programs/programs.ts'
 
 /** What the messages need to know about the other fleet and the command. */
 export interface PromotionTerms {
@@ -148,7 +149,7 @@ function checkSettings(
 ): string[] {
   const { object, from } = classes[0]!
   // Both programs are compared in the form in which a bundle stores them.
-  const written = JSON.stringify(describeApplication(programs[object] as ApplicationProgram))
+  const written = JSON.stringify(describeApplication(findApplication(programs[object])!))
   const own = findDescribedProgram(JSON.parse(written))!
   const untested = listUntested(tested, own).map((key) => `"${key}"`)
   if (untested.length > 0) {

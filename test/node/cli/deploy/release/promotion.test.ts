@@ -10,6 +10,7 @@ import { readWhole } from '../../../../../node/authoring/application/release-fil
 import { type FleetUpgrades, ReleaseHistory } from '../../../../../node/authoring/application/release-history.ts'
 import { planRelease, type Release } from '../../../../../node/authoring/application/release-plan.ts'
 import { readServiceFile, SERVICE_FILE } from '../../../../../node/authoring/application/service-file.ts'
+import { findApplication } from '../../../../../node/authoring/pack/programs/programs.ts'
 import { chooseGood, chooseOrigin, findMissedBreak } from '../../../../../node/cli/deploy/release/promotion.ts'
 import { checkPromotion } from '../../../../../node/cli/deploy/release/promotion-checks.ts'
 import { createArchive } from '../../../../../node/peer/bundles/archive.ts'
@@ -17,7 +18,6 @@ import { RECORD_FILE } from '../../../../../node/peer/bundles/release-record.ts'
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'
 import { step } from '../../../../../src/remedy.ts'
 import {
-  type ApplicationProgram,
   DESCRIPTION_FILE,
   describeApplication,
   encodeDescriptions
@@ -61,7 +61,7 @@ class Fleet implements FleetUpgrades {
   async add({ record, contents, definition: { programs, classes } }: Release, past?: string): Promise<void> {
     const archive = join(mkdtempSync(join(top, 'archive-')), 'code.tar')
     await writeArchive(contents.files, archive)
-    const described = describeApplication(programs[classes[0]!.object] as ApplicationProgram)
+    const described = describeApplication(findApplication(programs[classes[0]!.object])!)
     const bytes = await createArchive(
       new Map([
         [RECORD_FILE, Buffer.from(JSON.stringify(record))],
