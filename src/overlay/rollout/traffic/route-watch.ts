@@ -12,6 +12,7 @@ import { isGroup, isInside } from './route-groups.ts'
 import { ALL_ROUTES, type RouteIds } from './route-names.ts'
 import {
   type CountedRoute,
+  countSuccesses,
   endStreak,
   findBaseline,
   isReported,
@@ -138,7 +139,8 @@ export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstance
     if (hasRecovered(one.streak, at)) changed.set(one.route, endStreak(one))
     else if (isWaived(one, waived, ids)) known.push(withRetries(one, undefined))
     else if (isReported(one)) known.push(withRetries(one, retries))
-    else if (isExcused(one)) changed.set(one.route, { ...one, streak: undefined })
+    // A route that has never worked cannot be broken, and a host on a newer version has to learn that it fails here.
+    else if (countSuccesses(one) > 0 && isExcused(one)) changed.set(one.route, { ...one, streak: undefined })
     else if (isBroken(table, one, circumstances)) suspects.push(one)
   }
   const accepted = older.flatMap(({ acceptedIds = [] }) => acceptedIds)
