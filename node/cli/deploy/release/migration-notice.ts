@@ -10,7 +10,7 @@ import { staysBehind } from '../../../peer/status/problems/migration-kinds.ts'
 import { peerArgument } from '../../../peer/status/remedies/peer-remedies.ts'
 import { goOnAtOnce, IF_OLD_CODE_WORKS } from '../../../peer/status/remedies/version-remedies.ts'
 import { standingOf } from '../../../peer/status/report/logged-standing.ts'
-import { namesIn } from '../../../peer/status/report/peer-status.ts'
+import { isHalted, namesIn } from '../../../peer/status/report/peer-status.ts'
 import type { Status } from '../../../peer/status/report/status.ts'
 import { askYesOrNo } from '../../command-output.ts'
 import type { Steps } from '../../fleet/steps.ts'
@@ -36,7 +36,8 @@ export function foreseeMigrationWait(
   if (held.length === 0) return undefined
   const remedy = [option('wait', null, step('see what holds it back', upstart`wait ${preceding}`))]
   const stranded = listStranded(status, object)
-  const mayPass = standingOf(status, preceding) === 'good' && held.some((host) => stranded.includes(host))
+  const isOpen = standingOf(status, preceding) === 'good' && !isHalted(status, object, preceding)
+  const mayPass = isOpen && held.some((host) => stranded.includes(host))
   if (mayPass && listUnaware(listServiceHosts(status, object)).length === 0) {
     const flags = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
     const deploy = step('deploy the same code again', upstart`deploy ${flags}`)

@@ -22,7 +22,7 @@ import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
 import { findAwaitedFaulty, findWaitingMigration, standingOf } from '../report/logged-standing.ts'
 import { findLogged } from '../report/logged-versions.ts'
-import { findFailure, isGone, isSwitching, nameIn, nameOf } from '../report/peer-status.ts'
+import { findFailure, isGone, isHalted, isSwitching, nameIn, nameOf } from '../report/peer-status.ts'
 import { listHalting } from '../report/rehearsal-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../report/status.ts'
 import { originOf, readServiceEvidence } from '../report/status-evidence.ts'
@@ -403,6 +403,8 @@ export function passStranded(status: Known, waiting: LoggedUpgrade | undefined):
   const stranded = listStranded(status, object)
   const { preceding = 0, peers = [] } = waiting.release?.lagging ?? {}
   if (standingOf(status, preceding) !== 'good' || !stranded.some(({ peer }) => peers.includes(peer))) return []
+  // The run would still wait for the hosts behind the guard.
+  if (isHalted(status, object, preceding)) return []
   const when = `if version ${preceding} cannot be installed there`
   return [option('replace', when, ...listStepsToDeploy(status, waiting, 'deploy again', [], waiting))]
 }
