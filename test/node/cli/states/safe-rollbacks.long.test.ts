@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
+import { inProcess } from '../in-process.ts'
 import { RELEASE } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
 
@@ -105,6 +106,16 @@ describe('the rollback of an application', function () {
     await deploy(release('typo', { tables: 'books loans', needs: 'typo' }), '--undo-on-failure')
     assert.equal(fleet.status().head.version, 3)
     await untilRuns(2, 'a')
+    assert.deepEqual(look('a'), ['loans: books loans'])
+  })
+
+  it('U41: --undo-on-failure says where a release still runs if its rollback needs an operator', async () => {
+    await fleet.start('a')
+    await deploy(release('first', { tables: 'books' }))
+    fleet.write('web', release('loans', { tables: 'books loans', settings: `${REVERTING}\nsmokeTest: exit 1` }))
+    const { out } = await inProcess(fleet.path(), ['deploy', 'web', '--undo-on-failure'], 'upstart')
+    assert.match(out, /^version 2 runs on 1 of 1 peer, and was not rolled back: .*would run "revert" on a/m)
+    assert.equal(fleet.status().head.version, 2)
     assert.deepEqual(look('a'), ['loans: books loans'])
   })
 
