@@ -266,9 +266,9 @@ export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolea
 function inheritCounts(one: CountedRoute, mustRepair: boolean): Pick<CountedRoute, 'before' | 'refusedBefore'> {
   const { before, usual, streak, refused, refusedBefore = 0 } = one
   const isFailing = streak?.after === 0 && streak.failed >= LEAST_FAILURES
-  // A single success is no baseline, but it tells the route from one that a visitor has made up (S62).
+  // A single success tells the route from one that a visitor has made up (S62). Most calls must fail, or redirects would be its baseline.
   const success = Math.min(1, countSuccesses(one))
-  if (isFailing && !mustRepair && !streak.isRefusal) return { before: { calls: 1 + success, failed: 1 } }
+  if (isFailing && !mustRepair && !streak.isRefusal) return { before: { calls: 2 + success, failed: 2 } }
   const calls = Math.min(before.calls, INHERITED_CALLS)
   const weight = Math.min(1, INHERITED_CALLS / Math.max(before.calls, refusedBefore))
   const refusals = Math.round(weight * refusedBefore) + (mustRepair ? 0 : (refused?.count ?? 0))

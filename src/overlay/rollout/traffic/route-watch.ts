@@ -61,6 +61,8 @@ function hasRecovered(streak: Streak, at: number): boolean {
 }
 
 const hasWorkedHere = ({ usual }: CountedRoute): boolean => successesIn(usual) >= FEW_SUCCESSES
+const hasEverWorked = (table: RouteTable, one: CountedRoute): boolean =>
+  countSuccesses(one) > 0 || successesIn(findBaseline(table, one)) >= LEAST_SUCCESSES
 
 function isBroken(table: RouteTable, one: CountedRoute, { at, limits, isCleared }: RouteCircumstances): boolean {
   const streak = one.streak!
@@ -140,7 +142,7 @@ export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstance
     else if (isWaived(one, waived, ids)) known.push(withRetries(one, undefined))
     else if (isReported(one)) known.push(withRetries(one, retries))
     // A route that has never worked cannot be broken, and a host on a newer version has to learn that it fails here.
-    else if (countSuccesses(one) > 0 && isExcused(one)) changed.set(one.route, { ...one, streak: undefined })
+    else if (hasEverWorked(table, one) && isExcused(one)) changed.set(one.route, { ...one, streak: undefined })
     else if (isBroken(table, one, circumstances)) suspects.push(one)
   }
   const accepted = older.flatMap(({ acceptedIds = [] }) => acceptedIds)

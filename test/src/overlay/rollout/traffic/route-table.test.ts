@@ -1,7 +1,7 @@
 /** The bounds of the table of routes, and what it exchanges with upstart-peer 0.8.0 (SPEC S65). */
 import assert from 'node:assert/strict'
 import { hash53 } from '../../../../../src/overlay/protocol/record-signing.ts'
-import { RouteWindow, routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
+import { DIVERTED, RouteWindow, routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
 import type { RouteFindings } from '../../../../../src/overlay/protocol/traffic-report.ts'
 import { addFailedRoutes, findOpenRoute } from '../../../../../src/overlay/rollout/traffic/failed-routes.ts'
 import { tellCanaries, toFindings } from '../../../../../src/overlay/rollout/traffic/route-findings.ts'
@@ -52,6 +52,18 @@ describe('the table of routes', function () {
     const reportedAfter = (mustRepair: boolean): string[] =>
       reportedIn(addWords(count(inheritRoutes(unreported, true, mustRepair), [SHORT], 5, 5), PUBLIC_WORDS))
     assert.deepEqual([reportedAfter(false), reportedAfter(true)], [[], [SHORT]])
+  })
+
+  it('S65: a route that always redirects is broken by its failures, unless the old version shares them', () => {
+    const table = count(inheritRoutes(count(NO_ROUTES, [PRIVATE + DIVERTED], 50, 0), false), [PRIVATE], 5, 5)
+    const older = [{ failingIds: [ids.identify(PRIVATE)] }]
+    assert.deepEqual([reportedIn(table), reportedIn(table, { older })], [[PRIVATE], []])
+  })
+
+  it('S65: redirects give no baseline to a page that was failing at the switch', () => {
+    const served = count(NO_ROUTES, [PRIVATE, PRIVATE + DIVERTED], 50, 0)
+    const inherited = inheritRoutes(count(served, [PRIVATE], 8, 8), false)
+    assert.deepEqual(reportedIn(count(inherited, [PRIVATE], 8, 8)), [])
   })
 
   it('S65: a million distinct paths keep it bounded, and displace no established route @long', () => {
