@@ -559,7 +559,8 @@ export class ObjectTraffic {
 
   get callsDuringAlarm(): CallCounts | undefined {
     const { incident, ...plain } = this.#history
-    return incident && pickCounts(figuresIn(plain, undefined).recent)
+    if (incident === undefined && this.#calm === undefined) return undefined
+    return pickCounts(figuresIn(plain, undefined).recent)
   }
 
   /**

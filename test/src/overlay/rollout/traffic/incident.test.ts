@@ -82,3 +82,32 @@ describe('S62: an alarm about a route that has never worked', () => {
     assert.deepEqual(shop.hosts.versions('Shop'), [3, 3])
   })
 })
+
+describe('S22: a host whose calls work again', () => {
+  it('does not install a halted correction while the withdrawal of its alarm is delayed', () => {
+    const hosts = new ServiceHosts()
+    const { network } = hosts
+    function serve(windows: number, ...failing: string[]): void {
+      for (let window = 0; window < windows; window++) {
+        for (const host of HOSTS) {
+          const { attempt } = network.peer(host).queries.objects.get('Zone')!.state.current!
+          const failed = failing.includes(host) ? 200 : 0
+          network.step(host, { type: 'measured', object: 'Zone', attempt, calls: 200, failed })
+        }
+        network.run(5000)
+      }
+    }
+    hosts.ship('Zone', { kind: 'class' })
+    const faulty = hosts.ship('Zone', { kind: 'class' })
+    serve(6)
+    const when = any(where({ role: CANARY }), manual())
+    const constraints = [guard({ worseThanBaseline: true })]
+    const correction = hosts.ship('Zone', { kind: 'class', when, constraints, replaces: [faulty] })
+    serve(6, CANARY, OLD)
+    serve(12, CANARY)
+    hosts.state({ what: 'approve', target: correction.hash })
+    assert.deepEqual(hosts.versions('Zone'), [3, 2])
+    serve(12, CANARY, OLD)
+    assert.deepEqual(hosts.versions('Zone'), [3, 3])
+  })
+})
