@@ -187,15 +187,19 @@ export class CodeFaults {
     return sum
   }
 
-  /** A peer whose first call comes on a cleared version has nothing to compare with, although it has run earlier versions. */
+  /** An object whose first call comes on a cleared version has nothing to compare with, although it has run earlier versions. */
   #beginCounting(): void {
-    if (this.#baselines.size + this.#firstCallers.size > 0) return
     const { objects, log } = this.#context
     for (const [object, unwatched] of [...this.#unwatched]) {
       const running = log.schema.at(object, objects.get(object)?.state.current?.version ?? 0)
-      if (running === undefined || running.version <= unwatched) continue
+      if (running === undefined || running.version <= unwatched || this.#hasCounted(object)) continue
       if (this.#owner.standings.at(object, running).isCleared) this.#unwatched.set(object, running.version)
     }
+  }
+
+  #hasCounted(object: string): boolean {
+    const isOwn = (key: string): boolean => key.startsWith(`${object} `) || key.endsWith(` sent ${object}`)
+    return [...this.#baselines.keys(), ...this.#firstCallers.keys()].some(isOwn)
   }
 
   /** Whether this peer counted calls before it received the version. Otherwise it cannot know which calls have always failed. */

@@ -149,6 +149,16 @@ describe('S68: failures count against the version that has shipped the code', ()
     )
   })
 
+  it('the calls of another object do not make a host a witness of what a cleared version has changed', () => {
+    const zones = new Zones()
+    zones.hosts.ship('Shop', { kind: 'class' })
+    zones.serve(50, 0, { object: 'Shop', caller: 'Shop', called: 2, executed: 2 }, CANARY)
+    zones.ship().approve()
+    zones.hosts.network.run(600_000)
+    zones.miss(3, 10).ship([zones.entry])
+    assert.deepEqual(zones.miss(4, 10).halted, [[], []])
+  })
+
   it('a restart does not make a host a latecomer', () => {
     const zones = new Zones().ship()
     zones.hosts.network.restart(CANARY)
