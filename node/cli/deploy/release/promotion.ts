@@ -17,6 +17,7 @@ import { hasAdapter, ReleaseHistory, type ServiceVersion } from '../../../author
 import type { Release, ReleaseOptions } from '../../../authoring/application/release-plan.ts'
 import { SERVICE_FILE, type ServiceFile } from '../../../authoring/application/service-file.ts'
 import { keyNamesFor, signersText } from '../../../peer/keys/key-names.ts'
+import { listServiceHosts } from '../../../peer/status/applications/host-risks.ts'
 import { suspectOf } from '../../../peer/status/health/fleet-health.ts'
 import { withProblems } from '../../../peer/status/problems/earlier-releases.ts'
 import { standingOf } from '../../../peer/status/report/logged-standing.ts'
@@ -47,15 +48,15 @@ function findTrouble(history: ReleaseHistory, good: ServiceVersion): string | un
   return status.halts?.some(({ version }) => version === good.version) === true ? 'halted' : undefined
 }
 
-/** `wait` would return as soon as all hosts run the release, although its soak goes on. */
-const adviseOnTrial = (version: number, from: string): Remedy => [
-  option(
-    'wait',
-    null,
-    step('try again after its soak, once the status calls it good', upstart`status --context ${from}`)
-  ),
-  option('force', 'if you have tested it yourself', step('end the soak', upstart`hasten ${version} --context ${from}`))
-]
+/** `wait` returns once all hosts run the release, although its soak goes on. Before that, `hasten` would skip more than the soak. */
+function adviseOnTrial({ fleet: { status }, object }: ReleaseHistory, version: number, from: string): Remedy {
+  const running = listServiceHosts(status, object).map(({ objects }) => objects[object]!.version)
+  const isSoaking = running.length > 0 && running.every((one) => one === version)
+  if (!isSoaking) return advise('wait', 'wait for its outcome', upstart`wait ${version} --context ${from}`)
+  const retry = step('try again after its soak, once the status calls it good', upstart`status --context ${from}`)
+  const hasten = step('end the soak', upstart`hasten ${version} --context ${from}`)
+  return [option('wait', null, retry), option('force', 'if you have tested it yourself', hasten)]
+}
 
 /** Returns the version that the other fleet runs. @throws Refusal unless that version is good there */
 export function chooseGood(history: ReleaseHistory, name: string, from: string): ServiceVersion {
@@ -67,7 +68,7 @@ export function chooseGood(history: ReleaseHistory, name: string, from: string):
   const state = standing === 'good' ? findTrouble(history, newest) : standing
   if (state === undefined) return newest
   throw new Refusal('CheckFailed', `version ${version} of ${name} is ${state}, and only a good release is promoted`, {
-    ...(standing === 'on trial' && { fix: adviseOnTrial(version, from) })
+    ...(standing === 'on trial' && { fix: adviseOnTrial(history, version, from) })
   })
 }
 

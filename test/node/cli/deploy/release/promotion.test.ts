@@ -156,8 +156,9 @@ describe('the promotion of a release', function () {
     await assert.rejects(promote(), {
       fix: /^try again after its soak.*tested it yourself.*upstart hasten 1 --context file$/
     })
-    staging.status.log[0]!.standing = 'good'
     staging.status.peers[0]!.objects = {}
+    await assert.rejects(promote(), { fix: /^wait for its outcome.*upstart wait 1 --context file$/ })
+    staging.status.log[0]!.standing = 'good'
     await assert.rejects(promote(), { name: 'CheckFailed', problem: /is held back/ })
   })
 
