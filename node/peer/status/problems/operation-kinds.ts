@@ -5,7 +5,7 @@ import { shortPeer } from '../../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../../src/remedy.ts'
 import { isRelease } from '../applications/logged-kind.ts'
-import { adviseOnLostCode } from '../remedies/lost-code.ts'
+import { adviseOnAwaitedCode } from '../remedies/lost-code.ts'
 import { hostOf, onItsHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
 import { findNewestOf, leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
@@ -70,7 +70,7 @@ export const OPERATION_KINDS = {
     facts: z.object({ missing: versionSchema, sharedWith: versionSchema.optional() }),
     text: ({ subject, facts }) =>
       `${subject.object} cannot upgrade without the bundle of version ${facts.missing}, which it cannot get from any peer that it reaches`,
-    remedy: ({ facts }, status) => adviseOnLostCode(status, facts.sharedWith ?? facts.missing),
+    remedy: ({ facts }, status) => adviseOnAwaitedCode(status, facts.sharedWith ?? facts.missing),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: { missing: 2 } }
   }),
   'no-listener': reportedKind({

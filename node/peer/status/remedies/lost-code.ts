@@ -6,7 +6,7 @@ import { readKind } from '../applications/logged-kind.ts'
 import type { LoggedUpgrade, Status } from '../report/status.ts'
 import { findNewestOf, stepToDeploy } from './version-remedies.ts'
 
-type Known = Parameters<typeof stepToDeploy>[0] & Partial<Pick<Status, 'pauses'>>
+type Known = Parameters<typeof stepToDeploy>[0]
 
 export const START_HOLDER: RemedyOption = option(
   'repair',
@@ -36,12 +36,6 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
   const inject = option('repair', null, step('send its upgrade file again', upstart`inject v${version}.upgrade`))
   const upgrade = status.log.find((one) => one.version === version)
   if (upgrade === undefined) return [inject, START_HOLDER]
-  // Hosts stop at a paused release, although the peers have deleted its code for a later one.
-  const pauses = status.pauses?.filter(({ target }) => target === upgrade.hash) ?? []
-  const lift = pauses.map((one) =>
-    step(`lift the pause, so that the hosts skip version ${version}`, commandToLift(one))
-  )
-  if (upgrade.release?.stage === 'superseded' && lift.length > 0) return [option('proceed', null, ...lift)]
   if (readKind(status.log, upgrade) !== undefined) return [...adviseOnRelease(status, upgrade), START_HOLDER]
   const earlier = { log: status.log.filter((one) => one.version < version) }
   // Only its bundle tells whether a first version comes from a service file.
@@ -58,6 +52,15 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
     START_HOLDER,
     ...offerReplacement(status, upgrade)
   ]
+}
+
+/** Hosts stop at a paused release even if the peers have deleted its code for a later one, and then they need no code to go on. */
+export function adviseOnAwaitedCode(status: Known & Partial<Pick<Status, 'pauses'>>, version: number): Remedy {
+  const superseded = status.log.find((one) => one.version === version && one.release?.stage === 'superseded')
+  const pauses = superseded && status.pauses?.filter(({ target }) => target === superseded.hash)
+  if (!pauses?.length) return adviseOnLostCode(status, version)
+  const text = `lift the pause, so that the hosts skip version ${version}`
+  return [option('proceed', null, ...pauses.map((one) => step(text, commandToLift(one))))]
 }
 
 /** The rollback of a version is a part of its bundle. */
