@@ -26,6 +26,11 @@ export class PeerCalls {
   readonly #site: CallSite
   /** The versions whose fault a peer has published. */
   readonly #found = new Set<number>()
+  /**
+   * For each member that has had calls, the version on trial on which they began, if any. That member sees the same calls whether the
+   * version has introduced their failures or not, so S68 lets it halt the version.
+   */
+  readonly #begunOn = new Map<Machine, number | undefined>()
 
   constructor(site: CallSite) {
     this.#site = site
@@ -38,6 +43,8 @@ export class PeerCalls {
     const serving = members.filter(({ up, objects }) => up && objects[OBJECT]?.serving === true)
     for (const machine of serving) {
       const callers = serving.filter((other) => other !== machine)
+      const isOnTrial = callers.every((other) => versionOn(other) < versionOn(machine))
+      if (!this.#begunOn.has(machine)) this.#begunOn.set(machine, isOnTrial ? versionOn(machine) : undefined)
       const adapted = callers.map((caller) => this.#serve(versionOn(caller), versionOn(machine)))
       machine.onEvent({ type: 'attributed', adapted, missing: this.#listMissing(versionOn(machine)) })
     }
@@ -61,6 +68,7 @@ export class PeerCalls {
     const { cluster, journal, newest } = this.#site
     for (const { version } of (machine.peer as Peer).queries.annexOf(machine.id).codeFaults ?? []) {
       this.#found.add(version)
+      if (this.#begunOn.get(machine) === version) continue
       if (cluster.codes.get(version)?.failsPeers === undefined)
         journal.report('S68', `${machine.id} blames version ${version}, whose calls fail as they always have`)
     }
