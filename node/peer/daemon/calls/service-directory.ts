@@ -63,8 +63,10 @@ export function listHosts(
 /** Whether the record of a peer shows that it neither hosts a class nor is going to. */
 export function isNonHost(peer: PeerQueries, className: string, version: number, id: string): boolean {
   const found = versionsOf(peer, className, version)
-  const record = id === peer.id ? { head: peer.log.head, objects: peer.versionVector } : peer.view.get(id)
-  if (found === undefined || record === undefined) return false
+  // A peer that is starting has no record yet, and has not loaded its objects.
+  const published = peer.view.get(id)
+  if (found === undefined || published === undefined) return false
+  const record = id === peer.id ? { head: peer.log.head, objects: peer.versionVector } : published
   return hasDeclined(record, found.object, found.versions.at(-1)!.version)
 }
 
