@@ -110,7 +110,7 @@ export const ROWS: Row[] = [
     what: 'a peer is restarted without the --allow that its service needs',
     host: 1,
     begin: (shop, host) => shop.restart(host, () => shop.configure(host, { allow: [] })),
-    advice: /--allow (\S+),/,
+    advice: /restart it with --allow (\S+)/,
     follow: (shop, host, [path]) => shop.restart(host, () => shop.configure(host, { allow: [path!] })),
     alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
