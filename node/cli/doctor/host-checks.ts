@@ -59,8 +59,9 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
   const stored = await readStoredPeer(data).catch(unreadable(data, '')).catch(toRefusal)
   const removed = stored instanceof Refusal ? [] : stored.removed
   const servers = await serverFindings(data, peer, removed)
-  // A server that has just stopped being ready must not be hidden by the report, which may be a few seconds old.
-  const isStale = ({ grade, about }: Finding): boolean => grade === 'good' && servers.some((one) => one.about === about)
+  // The report may be a few seconds old, so it must not vouch for a server that is no longer ready, or for a removed service.
+  const changed = [...removed, ...servers.map(({ about }) => about)]
+  const isStale = ({ grade, about }: Finding): boolean => grade === 'good' && changed.includes(about)
   return distinct([
     checkPermissions(data),
     checkUser(data),
