@@ -344,10 +344,14 @@ export function evaluateLeaf(condition: LeafCondition, evaluation: Evaluation, f
     case 'lock':
       return evaluateLock(condition, evaluation, facts)
     case 'canary':
-    case 'waves':
-      return unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts)
-    case 'domains':
-      return unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts)
+    case 'waves': {
+      const peers = facts.others()
+      return untilHoldEnds(unlessBlocking(evaluateWaves(condition, evaluation, peers, facts), facts), () => peers)
+    }
+    case 'domains': {
+      const verdict = evaluateDomains(condition, evaluation, facts.labels, facts.others, facts)
+      return untilHoldEnds(unlessBlocking(verdict, facts), facts.others)
+    }
     case 'afterClass':
       if (facts.isRemoved?.(condition.class) === true) return { go: true, progress: evaluation.progress }
       return evaluateAfterClass(condition, evaluation, facts.others())
@@ -511,4 +515,13 @@ function evaluateCustom({ module }: LeafOf<'custom'>, progress: Progress, last: 
       return proceed(progress, inMs)
     }
   }
+}
+
+/** No event tells a waiting peer that the hold of another host has expired, so it has to look again by then. */
+function untilHoldEnds(verdict: Verdict, sample: () => PeerSample): Verdict {
+  if (verdict.go) return verdict
+  const { holdEndsInMs } = sample()
+  return holdEndsInMs === undefined
+    ? verdict
+    : { ...verdict, inMs: Math.min(holdEndsInMs, verdict.inMs ?? holdEndsInMs) }
 }

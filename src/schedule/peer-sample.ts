@@ -58,6 +58,8 @@ export interface Panel {
 export interface PeerSample {
   readonly self: string
   readonly version: number
+  /** The time until the next hold of a host expires, which may change a panel (S70). */
+  readonly holdEndsInMs?: number | undefined
   /** This peer's own place, from 0 to 1. */
   readonly place: number
   /** Whether the hosts are independent (S53). The panels then leave out the offline hosts. @default false */

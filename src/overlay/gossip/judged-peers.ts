@@ -29,7 +29,7 @@ import {
 } from './panel-ranking.ts'
 import { placeIn } from './places.ts'
 import { FurthestBehind, type Ranking, type Records } from './ranking.ts'
-import { arrangePanel, findIndependent, readHolds } from './reachable-panel.ts'
+import { arrangePanel, findEndOfHold, findIndependent, readHolds } from './reachable-panel.ts'
 import { type Judged, panelsWatchedBy } from './watched-upgrades.ts'
 
 /** A peer that is cut off has no neighbour, so its view may be outdated. A peer that is alone has never known another peer. */
@@ -275,6 +275,7 @@ export class JudgedPeers implements PanelListener {
       version: entry.version,
       place: placeIn(authority, entry, self),
       areIndependent,
+      holdEndsInMs: findEndOfHold(this.#context, entry),
       isCleared: () => this.#isCleared({ entry, object }),
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)

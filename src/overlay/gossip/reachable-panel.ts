@@ -54,6 +54,19 @@ export function readHolds(
   }
 }
 
+/** Returns the time until the next hold at an upgrade expires, or undefined if none is in force. */
+export function findEndOfHold(
+  context: Pick<PeerContext, 'statements' | 'unixTime'>,
+  { hash }: Judged['entry']
+): number | undefined {
+  const { statements } = context
+  if (!statements.mayHave('pause')) return undefined
+  const now = context.unixTime()
+  const inForce = statements.pauses(hash, now)
+  const holds = statements.listHolds(hash).filter((one) => inForce.includes(one))
+  return holds.length === 0 ? undefined : Math.min(...holds.map(({ expires }) => expires)) - now
+}
+
 /** Returns the members that go, in that order. @param members the members of the panel, in ascending order of place */
 export function arrangePanel(members: readonly Candidate[], filter: Filter, hosts: PanelHosts): readonly Candidate[] {
   if (filter.by === 'class') return members

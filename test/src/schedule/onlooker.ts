@@ -18,6 +18,7 @@ export class Onlooker {
   classes = ['Thing']
   drawn = 0
   settledMs: number | undefined = SETTLE_MS
+  holdEndsInMs: number | undefined
   /** Whether a peer set that is empty now had members earlier. */
   wasKnown = true
   counted = { known: 100, run: 0 }
@@ -58,6 +59,7 @@ export class Onlooker {
     const others: PeerSample = {
       self: 'peer-self',
       version: 2,
+      holdEndsInMs: this.holdEndsInMs,
       place: this.lowest.find((one) => one.peer === 'peer-self')?.place ?? this.place,
       panel: (filter) => ({
         judged: this.lowest.filter((one) => fits(one, filter)),

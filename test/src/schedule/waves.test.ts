@@ -11,6 +11,14 @@ const HOUR_MS = 3_600_000
 const tenth = (soak: '1h' | '0s' = '1h') => new Onlooker(canary({ fraction: 0.1, soak }))
 
 describe('canary schedules (SPEC S7, S8)', () => {
+  it('S70: a waiting peer looks again when the hold of another host expires', () => {
+    const early = canary({ where: { ring: 'early' }, soak: '1h' })
+    for (const peer of [tenth().see('waits'), new Onlooker(early)]) {
+      Object.assign(peer, { holdEndsInMs: 700, wasKnown: false })
+      assert.partialDeepStrictEqual(peer.after(0), { go: false, inMs: 700 })
+    }
+  })
+
   it('S7: a peer whose place is below the fraction upgrades at once, regardless of the others', () => {
     const peer = tenth().see('failed', 'behind')
     peer.lowest.push({ peer: 'peer-self', place: 0.099, state: 'behind', reason: '' })

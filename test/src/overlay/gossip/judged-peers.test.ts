@@ -105,9 +105,13 @@ class Sample {
     this.#state({ what: 'leave', peer: nameOf(index) })
   }
 
-  #state(said: object): void {
+  pause(of: object | null, inMs: number): void {
+    this.#state({ what: 'pause', target: null, of }, this.#context.unixTime() + inMs, hashOf(inMs))
+  }
+
+  #state(said: object, expires = 0, hash = hashOf(99)): void {
     const body = { format: 1, fleet: FLEET, sequence: 1, note: '', ...said } as StatementBody
-    this.statements.add({ hash: hashOf(99), keys: ['key'], expires: 0, bytes: new Uint8Array(), body } as Statement)
+    this.statements.add({ hash, keys: ['key'], expires, bytes: new Uint8Array(), body } as Statement)
   }
 
   others(entry: Entry, object = 'IntSet', now = 0) {
@@ -493,6 +497,15 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
       return sample.others(sample.entries[1]!).panel(LOWEST).judged[0]!.state
     }
     assert.deepEqual([state(1, 1), state(2, 2), state(3, 3)], ['behind', 'waits', 'waits'])
+  })
+
+  it('S70: tells a schedule when the next hold of a host expires, and ignores a pause of the fleet', () => {
+    const sample = new Sample(64, 3, [immediately(), immediately()])
+    const findEnd = () => sample.others(sample.entries[1]!).holdEndsInMs
+    sample.pause(null, 100)
+    assert.equal(findEnd(), undefined)
+    for (const inMs of [300, 200]) sample.pause({ peer: nameOf(inMs) }, inMs)
+    assert.equal(findEnd(), 200)
   })
 
   it('all members of the newest roster count, even without a record, unless they are excluded', () => {
