@@ -5,7 +5,7 @@ import { formatOption, type RemedyOption } from '../../../../src/remedy.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { printAndRead } from '../printed-advice.ts'
 import { PASSIVE } from '../remedy-chooser.ts'
-import { OBJECT, type ShippedRelease, SIDE_OBJECT, WINDOW_EVERY_MINUTES } from './chronicle.ts'
+import { OBJECT, type ShippedRelease, SIDE_OBJECT, soakMsOf, WINDOW_EVERY_MINUTES } from './chronicle.ts'
 import type { ApplicationCommands } from './commands.ts'
 import type { ApplicationSite } from './site.ts'
 
@@ -71,8 +71,13 @@ export async function followRemedy(
   meetPremises(site, faulty)
   const spared = site.running.filter((one) => !faulty.triedBy.has(one))
   const windowMs = awaitsWindow(site, correction) ? WINDOW_WAIT_MS : 0
-  const untilMs = site.now + STARTING_MS + windowMs + measureAwaitedTests(site, correction)
   const queued = listAwaited(site, correction).filter((one) => one.triedBy.size === 0)
+  // Queued migrations roll out one after another, and each of them soaks. Even a release without one builds on them (L50).
+  const queueMs = chronicle.releases
+    .filter((one) => one !== correction && one.migrateOnce !== undefined && one.triedBy.size === 0)
+    .filter((one) => chronicle.isStanding(one))
+    .reduce((sum, one) => sum + soakMsOf(one), 0)
+  const untilMs = site.now + STARTING_MS + windowMs + queueMs + measureAwaitedTests(site, correction)
   while (correction.triedBy.size === 0 && site.now < untilMs) site.wait(STEP_MS)
   // Nobody could know of the fault of a queued release when the correction was signed, so that fault needs a remedy of its own.
   const hasNewFault = queued.some((one) => one.fault !== undefined && one.triedBy.size > 0)

@@ -154,8 +154,12 @@ function findLagging(
   release: ShippedRelease
 ): { host: Machine; preceding: ShippedRelease } | undefined {
   const earlier = chronicle.releases.filter((one) => one.version < release.version && chronicle.isStanding(one))
+  // A peer cannot know that a release has served if all hosts of that release were removed before it heard from them.
+  const { cleared, steady, answered } = told[index]!
+  const hasWitness = (one: ShippedRelease): boolean =>
+    [...one.triedBy].some(({ departed }) => !departed) || [cleared, steady, answered].some((heard) => heard.has(one))
   // A run may pass a faulty release on the operator's command.
-  const preceding = earlier.findLast((one) => one.wasServed || !chronicle.isGivenUp(one))
+  const preceding = earlier.findLast((one) => (one.wasServed && hasWitness(one)) || !chronicle.isGivenUp(one))
   if (preceding === undefined || chronicle.isOrdered('hasten', release)) return undefined
   const { passedHosts } = decodeVersion(release.entry.manifest.classes[0]!)
   const host = running.find((one) => {
