@@ -17,7 +17,8 @@ if (!fork) { close $ask; <$asked>; select undef, undef, undef, 0.3; note 'finish
 $SIG{$_} = sub { note $_[0]; close $ask } for qw(TERM INT QUIT USR1);
 open my $file, '>', 'pid'; print $file $$; close $file;
 note 'ready';
-wait;
+# Perl would miss a signal that arrives just before a blocking wait.
+select undef, undef, undef, 0.02 until waitpid(-1, 1) > 0;
 print "last words\\n";
 `
 
