@@ -37,10 +37,14 @@ export function sortHosts(seen: Observations, contacted: Machine, passed: readon
   return sorted
 }
 
+const SILENCE_MS = 10_000
+
 /** Whether only canaries may have started a release so far. */
 function isOnCanaries(chronicle: Chronicle, release: ShippedRelease): boolean {
   if (chronicle.isOrdered('hasten', release) || chronicle.isOrdered('approve', release)) return false
-  return release.servedMs < soakMsOf(release)
+  // The other hosts complete a soak that ends before they can know that its canary is offline (S54).
+  const unnoticedMs = [...release.triedBy].some(({ up }) => !up) ? SILENCE_MS : 0
+  return release.servedMs + unnoticedMs < soakMsOf(release)
 }
 
 /** It is called before the chronicle records the start. */
