@@ -273,7 +273,13 @@ export function judgeCorrected(
   if (!corrected.every(hasCode)) return
   // A correction also passes the rollback of the release that it corrects, but it keeps that rollback's code as its own rollback.
   const dropped = corrected.filter((version) => chronicle.get(version)!.origin !== chronicle.get(restored)?.origin)
-  const good = status.log.find(({ version, standing }) => standing === 'good' && dropped.includes(version))
+  // The operator who aborts a release gives up the rollbacks that restore it too.
+  const isAborted = (version: number): boolean =>
+    chronicle.isOrdered('abort', chronicle.get(chronicle.get(version)!.origin)!)
+  const isWanted = (version: number): boolean => chronicle.get(version)!.origin === version || !isAborted(version)
+  const good = status.log.find(
+    ({ version, standing }) => standing === 'good' && dropped.includes(version) && isWanted(version)
+  )
   if (good !== undefined)
     journal.report('law 5', `a release corrects version ${good.version}, which the status calls good`)
 }
