@@ -23,6 +23,7 @@ import { readRecord, writeRecord } from '../../../../node/library/program/instal
 import { sealHandlers, sealsIn } from '../../../../node/peer/processes/seal-store.ts'
 import { Transform } from '../../../../node/peer/runtime/transform.ts'
 import { writeMigration } from '../../../../node/platform/applications/sandbox/application-record.ts'
+import { APPLICATION_STEPS } from '../../../../node/platform/applications/sandbox/application-steps.ts'
 import { waitForTick } from '../../../../node/platform/applications/sandbox/change-watch.ts'
 import { CodeDirectory } from '../../../../node/platform/applications/sandbox/code-directory.ts'
 import parkState from '../../../../node/platform/applications/sandbox/parked-state.ts'
@@ -189,7 +190,8 @@ describe('the reused directories of a large application', function () {
     const versions = { from: 0, to: 0, skipped: [], carried: [], futures: [] }
     const plan = { ...versions, object: 'App', peer: '', group: null, module: null, oldDirectory, newDirectory }
     const ignore = () => undefined
-    await new Transform({ ...plan, omitsCode: true }, { log: ignore, progress: ignore }, null).copySnapshot(0, true)
+    const outward = { log: ignore, progress: ignore, applications: APPLICATION_STEPS }
+    await new Transform({ ...plan, omitsCode: true }, outward, null).copySnapshot(0, true)
     const copy = join(newDirectory, 'files/object')
     assert.deepEqual(readTree(copy), { db: 'not a file', 'db/rows': 'row', settings: 'own' })
     await site.spare!.lendToParked(newDirectory)
