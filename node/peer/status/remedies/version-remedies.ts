@@ -250,9 +250,7 @@ const isAbortContained = ({ log }: Known, { version, classes }: LoggedUpgrade): 
 /** @param migrates whether the next release has `migrateOnce` @default whether the newest one has */
 export function findObstructing(status: Known, object: string, migrates?: boolean): Obstructing | undefined {
   const own = status.log.filter(({ classes }) => classes[0]?.object === object)
-  // A release without a migration still builds on one that is waiting (L50).
-  const isQueued = own.some(({ standing, release }) => standing === 'on trial' && release?.lagging !== undefined)
-  const awaited = (migrates ?? usesMigrateOnce(status, object)) || isQueued ? listAwaited(status, own) : []
+  const awaited = (migrates ?? usesMigrateOnce(status, object)) ? listAwaited(status, own) : []
   const halted = awaited.find((one) => holdsHostsBack(status, one))
   if (halted !== undefined && isCorrectedByDeploy(status, halted)) return { release: halted, because: 'guard' }
   const release = findNewestOf(status, object)
