@@ -11,7 +11,7 @@ import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from '
 
 /** The bounds keep tests, sources and libraries that are already bundled out of the package. */
 const MOST_BYTES = 6_360_000
-const MOST_UNPACKED_BYTES = 22_150_000
+const MOST_UNPACKED_BYTES = 22_250_000
 
 interface Packed {
   filename: string
