@@ -24,6 +24,19 @@ const listEarlier = ({ log }: Pick<Known, 'log'>, { version, classes }: LoggedUp
 export const findRestoredBy = (status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade | undefined =>
   listEarlier(status, upgrade).findLast(({ version }) => version < firstTakenBack(upgrade))
 
+/**
+ * Whether `deploy` saw that no host had a release, and this peer has learned nothing else since. The fleet's memory begins with the
+ * first release that was served, so it cannot tell that about the releases before that one.
+ */
+export function isSignedAsSuperseded({ log }: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
+  if (upgrade.wasServed === true) return false
+  const { object } = upgrade.classes[0]!
+  return log.some(
+    ({ version, supersedes = version, classes }) =>
+      supersedes <= upgrade.version && upgrade.version < version && classes[0]!.object === object
+  )
+}
+
 /** Whether hosts are waiting for a service of which the fleet remembers that it has not served yet. */
 function awaitsFirstStart({ log, peers }: Known, object: string): boolean {
   const hosts = peers.flatMap(({ objects }) => objects[object] ?? [])
