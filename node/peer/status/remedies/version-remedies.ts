@@ -321,7 +321,10 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
-/** A release without `migrateOnce` builds on the run of an earlier one, so it cannot pass the hosts for which that run waits (L50). */
+/**
+ * A release without `migrateOnce` builds on the run of an earlier one, so it cannot pass the hosts for which that run waits (L50). An
+ * abort would free it, but would also drop that migration.
+ */
 function listStepsToUnblockRun(status: Known, upgrade: LoggedUpgrade, stranded: readonly PeerStatus[]): RemedyStep[] {
   const { object } = upgrade.classes[0]!
   const earlier = status.log.filter(
@@ -332,8 +335,11 @@ function listStepsToUnblockRun(status: Known, upgrade: LoggedUpgrade, stranded: 
     .findLast(({ release }) => standingOf(status, release?.lagging?.preceding ?? 0) === 'good')
   const { preceding, peers = [] } = waiting?.release?.lagging ?? {}
   const awaited = stranded.filter(({ peer }) => peers.includes(peer))
-  if (awaited.length === 0) return []
-  const repair = `fix why ${formatSome(awaited.map(nameOf))} failed to install version ${preceding}`
+  if (awaited.length === 0 && !isHalted(status, object, preceding ?? 0)) return []
+  const repair =
+    awaited.length > 0
+      ? `fix why ${formatSome(awaited.map(nameOf))} failed to install version ${preceding}`
+      : `fix what has halted version ${preceding}`
   return [
     step(repair, null),
     step(
