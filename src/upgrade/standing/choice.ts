@@ -20,6 +20,8 @@ export interface ChoosingHost {
   isPermitted(version: number): boolean
   isForOtherHosts(version: number): boolean
   hasCode(version: number): boolean
+  /** Whether the host has been searching in vain for a peer that has the code. @default false */
+  isCodeOutOfReach?(version: number): boolean
   /** Whether an operator lets the `migrateOnce` of a release begin without this host. @default false */
   isPassedBy?(version: number): boolean
   /** Returns how long the scheduling function and `migrateOnce` delay a version. It is Infinity if the end is not known. */
@@ -40,7 +42,8 @@ export function chooseVersion(service: ServiceEvidence, host: ChoosingHost): Cho
   // The host waits for an earlier release whose migration has to come first.
   const isNext = (one: VersionEvidence): boolean =>
     host.isForOtherHosts(one.version) || !offered.has(findAwaited(service, one))
-  return chooseFirst(candidates.filter(isNext), host)
+  const delayOf = (version: number): number => (host.isCodeOutOfReach?.(version) ? NEVER : host.delayOf(version))
+  return chooseFirst(candidates.filter(isNext), { ...host, delayOf })
 }
 
 /** Chooses the newest version that its schedule allows now, or else the newest one (S10). @param candidates newest first */

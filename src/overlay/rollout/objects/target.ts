@@ -62,7 +62,7 @@ interface ScheduleContext extends Knowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
   readonly context: Readonly<Pick<PeerContext, 'allowed' | 'lacks'>> & { readonly takenOff: ReadonlySet<string> }
-  readonly pieces: { isReady(bundle: string): boolean }
+  readonly pieces: { isReady(bundle: string): boolean; soughtSince(bundle: string): number | undefined }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
@@ -169,6 +169,7 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
   const { self: peer, labels, pieces, context, log, releases } = knowledge
   const { object, current } = state
   const at = (version: number): LineageVersion => log.schema.at(object, version)!
+  const bundleOf = (version: number): string => at(version).entry.manifest.bundle.sha256
   const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
   return {
     held: current?.version ?? 0,
@@ -178,7 +179,8 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
     isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
     isPermitted: (version) => findUnmetNeed(at(version), context) === undefined,
     isForOtherHosts: (version) => isForOtherHosts(at(version), object, knowledge),
-    hasCode: (version) => pieces.isReady(at(version).entry.manifest.bundle.sha256),
+    hasCode: (version) => pieces.isReady(bundleOf(version)),
+    isCodeOutOfReach: (version) => now - (pieces.soughtSince(bundleOf(version)) ?? now) >= LEAST_FIRST_WAIT_MS,
     isPassedBy: (version) => decodeVersion(at(version).upgrade).passedHosts.includes(peer),
     delayOf: (version, ignoresPace = false) => delayOf(at(version), state, knowledge, now, ignoresPace)
   }
