@@ -87,6 +87,8 @@ export interface ShippedRelease extends ReleasePlan {
   hasUnclearTrouble?: true
   /** Whether made-up URLs have failed that no older host could confirm, so that an alarm may wait for them until a retry (SPEC S62). */
   hasUnconfirmedRoutes?: true
+  /** Whether the run of a later release began before any remaining host had failed its requests, so that its failures do not count (SPEC L52). */
+  wasMigratedUnder?: true
   /** Whether a trouble struck before it had proven itself, so that the peers may blame it. */
   isSuspect?: true
   /** The hosts that have rehearsed or started it. */

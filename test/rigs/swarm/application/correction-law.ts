@@ -72,6 +72,9 @@ export async function followRemedy(
   const spared = site.running.filter((one) => !faulty.triedBy.has(one))
   const windowMs = awaitsWindow(site, correction) ? WINDOW_WAIT_MS : 0
   const queued = listAwaited(site, correction).filter((one) => one.triedBy.size === 0)
+  const untried = listAwaited(site, correction).flatMap((one) =>
+    site.running.filter((host) => !one.triedBy.has(host)).map((host) => ({ one, host }))
+  )
   // Queued migrations roll out one after another, and each of them soaks. Even a release without one builds on them (L50).
   const queueMs = chronicle.releases
     .filter((one) => one !== correction && one.migrateOnce !== undefined && one.triedBy.size === 0)
@@ -81,7 +84,11 @@ export async function followRemedy(
   while (correction.triedBy.size === 0 && site.now < untilMs) site.wait(STEP_MS)
   // Nobody could know of the fault of a queued release when the correction was signed, so that fault needs a remedy of its own.
   const hasNewFault = queued.some((one) => one.fault !== undefined && one.triedBy.size > 0)
-  if (correction.triedBy.size === 0 && hasNewFault) return
+  // So does the failure of a host on a release that it had not tried before.
+  const hasNewFailure = untried.some(({ one, host }) =>
+    host.objects[OBJECT]?.failed.some(({ version }) => version === one.version)
+  )
+  if (correction.triedBy.size === 0 && (hasNewFault || hasNewFailure)) return
   if (correction.triedBy.size === 0) return report(`no host begins with version ${correction.version}`)
   const isAwaited = faulty.withdrawnBy === undefined && correction.migrateOnce !== undefined
   if (isAwaited && faulty.fault !== undefined && spared.some((one) => faulty.triedBy.has(one)))

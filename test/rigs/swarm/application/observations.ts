@@ -70,9 +70,9 @@ export function listHalts({ chronicle, told }: Observations, { index }: Machine,
 }
 
 /** Whether a release has had no chance to stay up, or to serve requests, and only its own fault is the cause. */
-function cannotWork({ fault, isMended, wasTroubled }: ShippedRelease): boolean {
+function cannotWork({ fault, isMended, wasTroubled, wasMigratedUnder }: ShippedRelease): boolean {
   if (isMended || wasTroubled) return false
-  return fault === 'crashes' || fault === 'errors'
+  return fault === 'crashes' || (fault === 'errors' && !wasMigratedUnder)
 }
 
 /** Whether these halts make a release faulty. Once it is cleared, they do so only if it has never worked. */

@@ -354,6 +354,9 @@ export class ApplicationSite implements Witness {
     this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
     this.#judgeProvisions(this.fleet.machines[node]!, this.chronicle.get(version)!, 'migrates for')
     judgeRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
+    const hasFailed = ({ requests }: ShippedRelease, host: Machine): boolean => !!requests.get(host.index)?.failures
+    for (const one of this.chronicle.releases)
+      if (one.version < version && !this.hosts.some((host) => hasFailed(one, host))) one.wasMigratedUnder = true
     judgeRehearsedRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
     this.chronicle.schema += 1
     this.chronicle.runs.set(run, { version, node, process: this.fleet.machines[node]!.process, beganMs: this.now })

@@ -96,10 +96,16 @@ const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
 }
 
 /** Lists the ways in which a host's service is down, as its clients see it. */
-function listOutages({ troubles, now }: Observations, machine: Machine, own: ShippedRelease): ReleaseFault[] {
+function listOutages(
+  { chronicle, troubles, now }: Observations,
+  machine: Machine,
+  own: ShippedRelease
+): ReleaseFault[] {
   const failedAtMs = own.requests.get(machine.index)?.mostFailedAtMs ?? Number.NEGATIVE_INFINITY
   const outages: ReleaseFault[] = now - failedAtMs < RECOVERY_MS ? ['errors'] : []
-  return troubles.find('crashes', machine) === undefined ? outages : [...outages, 'crashes']
+  // A process that has crashed counts as crashing until it has stayed up for a minute.
+  const isUnsteady = own.crashes.has(machine.index) && now - chronicle.upSinceMs.get(machine.index)! < RECOVERY_MS
+  return isUnsteady || troubles.find('crashes', machine) !== undefined ? [...outages, 'crashes'] : outages
 }
 
 /** A crash is worse than failing requests, and failing all requests is worse than failing those of one route. */
@@ -117,7 +123,9 @@ function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRele
   // A release without a fault fails requests only because of a trouble, and is then no worse than a service that is down.
   const isNoWorse = release.fault === undefined && outages.length > 0 && halt.kind === 'requests'
   if (!isNoWorse && ![own.fault, ...outages].some((one) => isLesserFault(release.fault, one))) return false
-  if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
+  // A correction that follows the version of another service takes a release back without replacing it.
+  const isReplaced = seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))
+  if (!isReplaced && own.withdrawnBy === undefined) return false
   const current = findCurrent(seen, machine)
   if (current === undefined || current === release || current.version < own.version) return true
   return current.fault !== undefined || findObstacle(seen, machine, current) !== undefined
