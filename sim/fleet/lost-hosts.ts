@@ -67,7 +67,7 @@ export class LostHosts {
   }
 
   describe(): string {
-    if (this.#lost.size === 0) return 'a backup has brought back a grant to a member that has left'
+    if (this.#lost.size === 0) return 'a restore has kept a grant in force for a member that has left'
     return `${formatCount(this.#lost.size, 'host')} never returned`
   }
 
@@ -98,13 +98,16 @@ export class LostHosts {
     })
   }
 
-  /** A backup can bring back a grant whose holder has since released it and left. Only an exclusion ends that grant (O12). */
+  /**
+   * A backup can bring back a grant whose holder has since released it and left. It can also lose the only record of that release,
+   * which another member has yet to see (P11). Only an exclusion ends such a grant (O12).
+   */
   #hasRestoredGrant({ index }: Machine): boolean {
     const { scenario, machines, world } = this.#fleet
     const members = [index, ...otherMembers(scenario, index)].filter((node) => !machines[node]!.departed)
-    const holders = scenario.faults
-      .flatMap((one) => (one.what === 'restore' && members.includes(one.node) ? [machines[one.node]!] : []))
-      .flatMap(({ durable }) => (durable.get('permit') as PermitState | undefined)?.grants ?? [])
+    if (!scenario.faults.some((one) => one.what === 'restore' && members.includes(one.node))) return false
+    const holders = members
+      .flatMap((node) => (machines[node]!.durable.get('permit') as PermitState | undefined)?.grants ?? [])
       .map(({ holder }) => holder)
     return holders.some((one) => machines[indexOfPeer(one)]!.departed && world.made.about('exclude', one).length === 0)
   }

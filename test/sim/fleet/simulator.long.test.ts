@@ -1,11 +1,13 @@
 /** Runs the random fleets that once revealed a defect, and fleets that take too long for `simulator.test.ts`. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { run } from '../../../sim/fleet/simulator.ts'
+import { listRosters } from '../../../node/peer/status/report/roster-status.ts'
+import { run, Simulator } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { drawServerScenario } from '../../../sim/random/servers.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 import { readReplay } from '../../../sim/swarm/replay-file.ts'
+import type { Peer } from '../../../src/overlay/peer.ts'
 
 describe('sim/fleet/simulator, in long runs', () => {
   it('M76: seeds that once revealed missed notifications pass', function () {
@@ -55,7 +57,16 @@ describe('sim/fleet/simulator, in long runs', () => {
     // Only some timings of this scenario take the backup while the grant is held.
     const { violations, halted } = run({ ...drawScenario(799_970_242).scenario, seed: 10 })
     assert.deepEqual(violations, [])
-    assert.match(halted!.why, /a backup has brought back a grant/)
+    assert.match(halted!.why, /a restore has kept a grant in force/)
+  }).timeout(300_000)
+
+  it('M18: the status names a member that has left, if a restore has lost the only record of its release', () => {
+    const simulator = new Simulator(drawScenario(898_222).scenario, {})
+    const { violations, halted } = simulator.run()
+    assert.deepEqual(violations, [])
+    assert.match(halted!.why, /a restore has kept a grant in force/)
+    for (const node of [0, 2])
+      assert.deepEqual(listRosters((simulator.machines[node]!.peer as Peer).queries)[0]!.awaited, ['P0000001'])
   }).timeout(300_000)
 
   it('M81, M82: seeds with migrateOnce, and with a fork, an abort or a restore, keep its laws', () => {
