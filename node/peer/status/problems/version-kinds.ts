@@ -468,13 +468,17 @@ const acceptOrLeave = (status: Known, { version }: OfVersion): Remedy =>
 const retryOrLeave = (status: Known, { version }: OfVersion): Remedy =>
   repairOrLeave(status, version, [option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))])
 
-/** Returns the remedy for an alarm that only waits for a route, as long as a restart would not end it (S62). */
-function awaitRoute({ peers }: Known, { object, version }: OfVersion, peer: string | undefined): Remedy | undefined {
-  const isAwaiting = peers.find((one) => one.peer === peer)?.traffic?.[object]?.awaitsOnlyRoute === true
+/** Returns the option for an alarm that only waits for a route, as long as a restart would not end it (S62). */
+function awaitRoute(
+  { peers }: Known,
+  { object, version }: OfVersion,
+  peer: string | undefined
+): RemedyOption | undefined {
+  const { awaitsOnlyRoute, route } = peers.find((one) => one.peer === peer)?.traffic?.[object] ?? {}
   const isGuarding = peers.some((one) => !isGone(one) && (one.objects[object]?.version || version) < version)
-  if (!isAwaiting || !isGuarding) return undefined
-  const text = 'request that route again, because a restart ends this alarm only once no host runs an older version'
-  return [option('repair', 'if the cause is fixed', step(text))]
+  if (awaitsOnlyRoute !== true || !isGuarding) return undefined
+  const text = `request ${route ?? 'the failed route'} again, because a restart ends this alarm only once no host runs an older version`
+  return option('repair', 'if the cause is fixed', step(text))
 }
 
 /**
@@ -485,7 +489,7 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
   const { object, version } = subject
   const isApplication = belongsToApplication(status.log, version)
   const search = (evidence: string | null): Remedy =>
-    awaitRoute(status, subject, peer) ?? searchHost(status, object, peer, evidence, isApplication)
+    searchHost(status, object, peer, evidence, isApplication, awaitRoute(status, subject, peer))
   const ground = groundOf(status, subject) ?? 'only this version'
   if (ground === 'running migration') return remedyForRun(status, subject, peer)
   if (ground === 'outage') return remedyForSharedOutage(status, subject, peer)

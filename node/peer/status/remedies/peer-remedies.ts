@@ -90,15 +90,20 @@ export const seeExplanation = (peer: string, text: string): RemedyOption =>
 /**
  * Returns the options for an object that fails on one host when the peer there does not know the cause.
  * @param evidence why the host is suspected, as a clause
+ * @param repair the option that takes the place of a restart
  */
 export function searchHost(
   status: Peers,
   object: string,
   peer: string | undefined,
   evidence: string | null,
-  isApplication: boolean
+  isApplication: boolean,
+  repair?: RemedyOption
 ): Remedy {
   const place = peer === undefined ? ITS_HOST : hostOf(status, peer)
+  const restart = isApplication
+    ? step('restart it', upstart`restart ${object}`)
+    : step("restart the peer, or the server's own systemd unit if it has one", null, place)
   return [
     option(
       'inspect',
@@ -106,13 +111,7 @@ export function searchHost(
       ...seeOutput(status, object, peer).steps,
       step('look for the cause', upstart`doctor`, place)
     ),
-    option(
-      'repair',
-      'if it does not recover once the cause is fixed',
-      isApplication
-        ? step('restart it', upstart`restart ${object}`)
-        : step("restart the peer, or the server's own systemd unit if it has one", null, place)
-    )
+    repair ?? option('repair', 'if it does not recover once the cause is fixed', restart)
   ]
 }
 
