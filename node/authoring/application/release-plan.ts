@@ -324,7 +324,8 @@ export async function planRelease(
   const { texts, notes, ...modules } = await planAdapters(service, given, history, beforeFaults, options.flags)
   const findings = await findIrreversibleReleases(history)
   const corrected = correction && describeCorrection(history, correction, findings.irreversible)
-  const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
+  const takenBack = fleet.status.log.filter((one) => faulty.some(({ version }) => version === one.version))
+  const overtaken = describeSuperseded(superseded, migrateOnce !== undefined, takenBack)
   const named = await planNamedHosts(history, draft.planned)
   const ofHistory = [lost, corrected ?? [], overtaken, named.notes, aborts].flat()
   return {

@@ -79,15 +79,28 @@ export function listSuperseded(
   return { superseded: superseded.map(({ version }) => findLogged(status, version)!), restored }
 }
 
-export function describeSuperseded(superseded: readonly LoggedUpgrade[], hasMigrateOnce: boolean): string[] {
-  if (superseded.length === 0) return []
-  const name = (some: readonly LoggedUpgrade[]): string =>
-    `${some.length === 1 ? 'version' : 'versions'} ${formatSome(some.map(({ version }) => String(version)))}`
-  const fact = `this release supersedes ${name(superseded)}, which no reachable host has installed`
-  const unmigrated = superseded.filter(({ migrateOnce }) => migrateOnce && migrateOnce.state !== 'succeeded')
-  if (unmigrated.length === 0) return [fact]
+function nameVersions(some: readonly LoggedUpgrade[]): string {
+  const versions = formatSome(some.map(({ version }) => String(version)))
+  return `${some.length === 1 ? 'version' : 'versions'} ${versions}`
+}
+
+const listUnmigrated = (some: readonly LoggedUpgrade[]): LoggedUpgrade[] =>
+  some.filter(({ migrateOnce }) => migrateOnce && migrateOnce.state !== 'succeeded')
+
+/** @param corrected the releases that the next one corrects. Their migrations are lost too if it has none. */
+export function describeSuperseded(
+  superseded: readonly LoggedUpgrade[],
+  hasMigrateOnce: boolean,
+  corrected: readonly LoggedUpgrade[] = []
+): string[] {
+  const facts =
+    superseded.length === 0
+      ? []
+      : [`this release supersedes ${nameVersions(superseded)}, which no reachable host has installed`]
+  const unmigrated = listUnmigrated(hasMigrateOnce ? superseded : [...superseded, ...corrected])
+  if (unmigrated.length === 0) return facts
   const migrations = hasMigrateOnce
-    ? `the migrations of ${name(unmigrated)} and of this release will run together, while the hosts still serve their present code`
-    : `"migrateOnce" of ${name(unmigrated)} has not succeeded, and this release has none`
-  return [fact, migrations]
+    ? `the migrations of ${nameVersions(unmigrated)} and of this release will run together, while the hosts still serve their present code`
+    : `"migrateOnce" of ${nameVersions(unmigrated)} has not succeeded, and this release has none`
+  return [...facts, migrations]
 }

@@ -261,7 +261,8 @@ export function findObstructing(status: Known, object: string, migrates?: boolea
 /** Whether the next release would wait for one that no host has served, and would not supersede it (L50). */
 function precedesNextMigration(status: Known, upgrade: LoggedUpgrade): boolean {
   const { object } = upgrade.classes[0]!
-  if (isServed(upgrade) || !usesMigrateOnce(status, object)) return false
+  const sharesDatabase = upgrade.migrateOnce !== undefined || usesMigrateOnce(status, object)
+  if (isServed(upgrade) || !sharesDatabase) return false
   const service = readServiceEvidence(status, object)
   return keepsItsTurn(service, findVersion(service, upgrade.version)!)
 }

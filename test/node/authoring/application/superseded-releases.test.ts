@@ -50,6 +50,10 @@ describe('superseded releases', () => {
     const { superseded, restored } = choose(status, true)
     assert.equal(restored, 1)
     assert.match(describeSuperseded(superseded, true).join(), /supersedes version 2.*run together/)
+    assert.deepEqual(describeSuperseded([], true, superseded), [])
+    assert.deepEqual(describeSuperseded([], false, superseded), [
+      '"migrateOnce" of version 2 has not succeeded, and this release has none'
+    ])
   })
 
   it('U40: a release counts as installed once a reachable host has stopped for it', () => {
