@@ -63,7 +63,7 @@ function fleetAt(versions: number, when = immediately()) {
       facts,
       fleetTime: (now: number) => now,
       context: { allowed: undefined, takenOff: new Set<string>() },
-      pieces: { isReady: () => true },
+      pieces: { isReady: () => true, soughtSince: () => undefined },
       adopted: { all: new Map() },
       releases: {
         log,
