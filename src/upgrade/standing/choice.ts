@@ -42,7 +42,10 @@ export function chooseVersion(service: ServiceEvidence, host: ChoosingHost): Cho
   // The host waits for an earlier release whose migration has to come first.
   const isNext = (one: VersionEvidence): boolean =>
     host.isForOtherHosts(one.version) || !offered.has(findAwaited(service, one))
-  const delayOf = (version: number): number => (host.isCodeOutOfReach?.(version) ? NEVER : host.delayOf(version))
+  // A host searches for the code of any other version only while that is its target, so it would keep changing its mind.
+  const newest = service.versions.at(-1)?.version
+  const delayOf = (version: number): number =>
+    version === newest && host.isCodeOutOfReach?.(version) ? NEVER : host.delayOf(version)
   return chooseFirst(candidates.filter(isNext), { ...host, delayOf })
 }
 
