@@ -24,13 +24,19 @@ const listEarlier = ({ log }: Pick<Known, 'log'>, { version, classes }: LoggedUp
 export const findRestoredBy = (status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade | undefined =>
   listEarlier(status, upgrade).findLast(({ version }) => version < firstTakenBack(upgrade))
 
+/** Whether a host runs a version, or remembers an upgrade to it or from it. */
+export const hasInstalled = ({ objects, migrations }: PeerStatus, object: string, version: number): boolean => {
+  const { changed = [], unchanged = [] } = migrations?.[object] ?? {}
+  return objects[object]?.version === version || [...changed, ...unchanged].some((hop) => hop.includes(version))
+}
+
 /**
- * Whether `deploy` saw that no host had a release, and this peer has learned nothing else since. The fleet's memory begins with the
- * first release that was served, so it cannot tell that about the releases before that one.
+ * Whether a later release was signed as passing this one, and nothing shows that a host has had it. The fleet's memory begins with
+ * the first release that was served, so it cannot tell what became of the releases before that one.
  */
-export function isSignedAsSuperseded({ log }: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
-  if (upgrade.wasServed === true) return false
+export function isSignedAsSuperseded({ log, peers }: Known, upgrade: LoggedUpgrade): boolean {
   const { object } = upgrade.classes[0]!
+  if (upgrade.wasServed === true || peers.some((one) => hasInstalled(one, object, upgrade.version))) return false
   return log.some(
     ({ version, supersedes = version, classes }) =>
       supersedes <= upgrade.version && upgrade.version < version && classes[0]!.object === object

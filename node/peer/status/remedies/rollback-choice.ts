@@ -8,7 +8,7 @@ import {
   type RollbackVersion
 } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { judgeVersion, type Standing } from '../../../../src/upgrade/standing/standing.ts'
-import { findRestoredBy, hasBegunRun, hasNeverRun, isServed } from '../applications/served-releases.ts'
+import { findRestoredBy, hasBegunRun, hasInstalled, hasNeverRun, isServed } from '../applications/served-releases.ts'
 import { findLogged } from '../report/logged-versions.ts'
 import { findFailure } from '../report/peer-status.ts'
 import { removesNames } from '../report/rehearsal-status.ts'
@@ -36,11 +36,7 @@ function wasServed(status: Observed, object: string, upgrade: LoggedUpgrade, sta
   if (upgrade.wasServed === true || isServed(upgrade)) return true
   const { version } = upgrade
   const hosts = findMembers(status, object)
-  const hasInstalled = hosts.some(({ objects, migrations }) => {
-    const { changed = [], unchanged = [] } = migrations?.[object] ?? {}
-    return objects[object]!.version === version || [...changed, ...unchanged].some(([, to]) => to === version)
-  })
-  if (hasInstalled) return true
+  if (hosts.some((host) => hasInstalled(host, object, version))) return true
   if (standing === 'withdrawn' || upgrade.release !== undefined) return false
   return hosts.some(({ objects }) => objects[object]!.version > version) && !hasNeverRun(status, upgrade)
 }

@@ -131,6 +131,16 @@ describe('superseded releases', () => {
     for (const from of [0, 2]) assert.deepEqual(undo(withHop(statusWith('unknown', 'current'), from, 3)), [2, true])
   })
 
+  it('U41: undo presumes nothing about a release that was signed as superseded, but believes the hosts', () => {
+    const afterHopFrom = (from: number): Status => {
+      const status = withHop(statusWith('unknown', 'current'), from, 3)
+      status.log[2]!.supersedes = 2
+      return status
+    }
+    assert.deepEqual(undo(afterHopFrom(0)), [1, true])
+    assert.deepEqual(undo(afterHopFrom(2)), [2, false])
+  })
+
   it('U41: undo returns to a superseded release that was cleared after all', () => {
     const status = withHop(statusWith('cleared', 'current'), 2, 3)
     status.log[2]!.supersedes = 2
