@@ -468,17 +468,16 @@ const acceptOrLeave = (status: Known, { version }: OfVersion): Remedy =>
 const retryOrLeave = (status: Known, { version }: OfVersion): Remedy =>
   repairOrLeave(status, version, [option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))])
 
-/** Returns the option for an alarm that only waits for a route, as long as a restart would not end it (S62). */
-function awaitRoute(
-  { peers }: Known,
-  { object, version }: OfVersion,
-  peer: string | undefined
-): RemedyOption | undefined {
+/** Returns the options for an alarm that only waits for a route, as long as a restart would not end it (S62). */
+function awaitRoute({ peers }: Known, { object, version }: OfVersion, peer: string | undefined): Remedy | undefined {
   const { awaitsOnlyRoute, route } = peers.find((one) => one.peer === peer)?.traffic?.[object] ?? {}
   const isGuarding = peers.some((one) => !isGone(one) && (one.objects[object]?.version || version) < version)
   if (awaitsOnlyRoute !== true || !isGuarding) return undefined
   const text = `request ${route ?? 'the failed route'} again, because a restart ends this alarm only once no host runs an older version`
-  return option('repair', 'if the cause is fixed', step(text))
+  return [
+    option('repair', 'if the cause is fixed', step(text)),
+    option('retry', 'if that route is not meant to work', step('stop waiting for it', upstart`retry ${version}`))
+  ]
 }
 
 /**

@@ -90,7 +90,7 @@ export const seeExplanation = (peer: string, text: string): RemedyOption =>
 /**
  * Returns the options for an object that fails on one host when the peer there does not know the cause.
  * @param evidence why the host is suspected, as a clause
- * @param repair the option that takes the place of a restart
+ * @param repairs the options that take the place of a restart
  */
 export function searchHost(
   status: Peers,
@@ -98,7 +98,7 @@ export function searchHost(
   peer: string | undefined,
   evidence: string | null,
   isApplication: boolean,
-  repair?: RemedyOption
+  repairs?: Remedy
 ): Remedy {
   const place = peer === undefined ? ITS_HOST : hostOf(status, peer)
   const restart = isApplication
@@ -111,7 +111,7 @@ export function searchHost(
       ...seeOutput(status, object, peer).steps,
       step('look for the cause', upstart`doctor`, place)
     ),
-    repair ?? option('repair', 'if it does not recover once the cause is fixed', restart)
+    ...(repairs ?? [option('repair', 'if it does not recover once the cause is fixed', restart)])
   ]
 }
 
