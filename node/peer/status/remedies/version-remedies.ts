@@ -225,12 +225,22 @@ function holdsHostsBack(status: Known, release: LoggedUpgrade): boolean {
 }
 
 /** Whether the newest release has `migrateOnce`, even if it was rolled back, so that the next one will probably have it too. */
-function usesMigrateOnce({ log }: Known, object: string): boolean {
+function hasMigrateOnce({ log }: Known, object: string): boolean {
   const deployed = log.findLast(
     ({ classes, application }) => classes[0]?.object === object && application !== 'rollback'
   )
   return deployed?.migrateOnce !== undefined
 }
+
+/** Lists the releases with `migrateOnce` that no host has served. Even a release without that key builds on them (L50). */
+const listQueuedMigrations = ({ log }: Known, object: string): LoggedUpgrade[] =>
+  log
+    .filter(({ standing }) => standing === 'on trial' || standing === 'faulty')
+    .filter((one) => one.migrateOnce?.object === object && !isServed(one))
+
+/** Whether the next release will wait for a migration, which is its own or an earlier one. */
+const usesMigrateOnce = (status: Known, object: string): boolean =>
+  hasMigrateOnce(status, object) || listQueuedMigrations(status, object).length > 0
 
 /** An abort makes the releases before the aborted one the awaited ones, and one of those may hold hosts back too. */
 function findFirstToAbort(status: Known, stopped: LoggedUpgrade): LoggedUpgrade {
@@ -247,7 +257,7 @@ function findFirstToAbort(status: Known, stopped: LoggedUpgrade): LoggedUpgrade 
 const isAbortContained = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
   log.every((one) => one.version < version || one.classes.every(({ object }) => object === classes[0]!.object))
 
-/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has */
+/** @param migrates whether the next release has `migrateOnce` @default whether it will wait for a migration */
 export function findObstructing(status: Known, object: string, migrates?: boolean): Obstructing | undefined {
   const own = status.log.filter(({ classes }) => classes[0]?.object === object)
   const awaited = (migrates ?? usesMigrateOnce(status, object)) ? listAwaited(status, own) : []
@@ -261,8 +271,7 @@ export function findObstructing(status: Known, object: string, migrates?: boolea
 /** Whether the next release would wait for one that no host has served, and would not supersede it (L50). */
 function precedesNextMigration(status: Known, upgrade: LoggedUpgrade): boolean {
   const { object } = upgrade.classes[0]!
-  const sharesDatabase = upgrade.migrateOnce !== undefined || usesMigrateOnce(status, object)
-  if (isServed(upgrade) || !sharesDatabase) return false
+  if (isServed(upgrade) || !usesMigrateOnce(status, object)) return false
   const service = readServiceEvidence(status, object)
   return keepsItsTurn(service, findVersion(service, upgrade.version)!)
 }
@@ -322,32 +331,15 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
-/**
- * A release without `migrateOnce` builds on the run of an earlier one, so it cannot pass the hosts for which that run waits (L50). An
- * abort would free it, but would also drop that migration.
- */
-function listStepsToUnblockRun(status: Known, upgrade: LoggedUpgrade, stranded: readonly PeerStatus[]): RemedyStep[] {
-  const { object } = upgrade.classes[0]!
-  const earlier = status.log.filter(
-    ({ classes, version }) => classes[0]?.object === object && version < upgrade.version
-  )
-  const waiting = earlier
-    .filter(({ standing }) => standing === 'on trial')
-    .findLast(({ release }) => standingOf(status, release?.lagging?.preceding ?? 0) === 'good')
-  const { preceding, peers = [] } = waiting?.release?.lagging ?? {}
-  const awaited = stranded.filter(({ peer }) => peers.includes(peer))
-  if (awaited.length === 0 && !isHalted(status, object, preceding ?? 0)) return []
-  const repair =
-    awaited.length > 0
-      ? `fix why ${formatSome(awaited.map(nameOf))} failed to install version ${preceding}`
-      : `fix what has halted version ${preceding}`
-  return [
-    step(repair, null),
-    step(
-      `retry version ${preceding}, because the migration of version ${waiting!.version} waits for it`,
-      upstart`retry ${preceding!}`
-    )
-  ]
+/** A correction takes back a migration that has not run, and the new code may need it. */
+function listStepsToKeepMigration(status: Known, object: string, aborted: LoggedUpgrade | undefined): RemedyStep[] {
+  if (hasMigrateOnce(status, object)) return []
+  const queued = listQueuedMigrations(status, object)
+  const dropped = queued.findLast(({ migrateOnce }) => migrateOnce!.state !== 'succeeded')?.version ?? 0
+  const isCorrected = (one: LoggedUpgrade): boolean =>
+    one.classes[0]?.object === object && (one === aborted || one.standing === 'faulty')
+  if (!status.log.some((one) => one.version <= dropped && isCorrected(one))) return []
+  return [step(`put "migrateOnce" of version ${dropped} back into the service file, because it has not succeeded`)]
 }
 
 /**
@@ -384,29 +376,26 @@ function listStepsToDeploy(
     log: status.log.filter(({ version }) => version < (stopped?.version ?? Number.POSITIVE_INFINITY))
   }
   const stranded = listStranded(remaining, object)
-  const abort = (release?: LoggedUpgrade): RemedyStep[] => (release === undefined ? [] : [stepToAbort(release)])
-  if (stranded.length === 0 || !usesMigrateOnce(status, object))
-    return [
-      ...abort(stopped),
-      ...listStepsToUnblockRun(remaining, upgrade, stranded),
-      stepToDeploy(status, upgrade, text, flags)
-    ]
+  const prepare = (aborted?: LoggedUpgrade): RemedyStep[] => [
+    ...(aborted === undefined ? [] : [stepToAbort(aborted)]),
+    ...listStepsToKeepMigration(status, object, aborted)
+  ]
+  const queued = findQueuedBehind(status, object, stranded)
+  const aborted = queued !== undefined && remaining.log.includes(queued) ? queued : stopped
+  const migrates = hasMigrateOnce(status, object) || listStepsToKeepMigration(status, object, aborted).length > 0
+  if (stranded.length === 0 || !migrates) return [...prepare(stopped), stepToDeploy(status, upgrade, text, flags)]
   const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
   const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
   const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
   const isUpdated = listUnaware(listServiceHosts(status, object)).length === 0
   const update = isUpdated ? [] : [step('update the peers', upstart`host update`)]
-  const queued = findQueuedBehind(status, object, stranded)
-  const isEarlier = queued !== undefined && remaining.log.includes(queued)
-  return [...abort(isEarlier ? queued : stopped), ...update, deploy]
+  return [...prepare(aborted), ...update, deploy]
 }
 
 /** Returns the option that signs a waiting release again, if its run waits for hosts that cannot install the preceding release. */
 export function passStranded(status: Known, waiting: LoggedUpgrade | undefined): Remedy {
   if (waiting === undefined) return []
   const { object } = waiting.classes[0]!
-  // The abort would drop the migration, because the next release would not repeat it.
-  if (!usesMigrateOnce(status, object)) return []
   const stranded = listStranded(status, object)
   const { preceding = 0, peers = [] } = waiting.release?.lagging ?? {}
   if (standingOf(status, preceding) !== 'good' || !stranded.some(({ peer }) => peers.includes(peer))) return []

@@ -19,6 +19,7 @@ const WINDOW_WAIT_MS = WINDOW_EVERY_MINUTES * 60_000
 /** The canary must still be alone after this part of its soak. */
 const ALONE_MS = 30_000
 const STEP_MS = 1000
+const MIGRATION = { durationMs: 3000, ending: 'succeeds' } as const
 
 export const deploysCorrection = ({ action, steps }: RemedyOption): boolean =>
   action !== 'force' &&
@@ -46,7 +47,7 @@ export async function correct(site: ApplicationSite, commands: ApplicationComman
     commands.plan = {
       schedule: 'default',
       hasDatabase,
-      migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' }
+      migrateOnce: migrateOnce && MIGRATION
     }
     return await followRemedy(site, commands, problem, option)
   }
@@ -62,11 +63,15 @@ export async function followRemedy(
   const { chronicle, journal } = site
   const faulty = chronicle.releases.at(-1)
   site.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
+  const hadMigration = chronicle.lastDeployed?.migrateOnce !== undefined
+  if (formatOption(option).includes('put "migrateOnce"')) commands.plan = { ...commands.plan, migrateOnce: MIGRATION }
   for (const { args } of printAndRead(option)) if (!PASSIVE.has(args[0]!)) await commands.run(...args)
   if (faulty === undefined || !deploysCorrection(option)) return
   const correction = chronicle.releases.at(-1)!
   const report = (text: string): void => journal.report('law 13', `after the remedy for "${problem.kind}", ${text}`)
   if (correction === faulty) return report('no correction is signed')
+  const lost = hadMigration ? undefined : findLostMigration(site, correction)
+  if (lost !== undefined) return report(`the migration of version ${lost.version} is dropped`)
   if (hasOtherObstacle(site, correction)) return
   meetPremises(site, faulty)
   const spared = site.running.filter((one) => !faulty.triedBy.has(one))
@@ -99,6 +104,16 @@ export async function followRemedy(
   site.wait(ALONE_MS)
   if (sound.filter((one) => correction.triedBy.has(one)).length > 1)
     report(`version ${correction.version} does not wait for its canary`)
+}
+
+/** Returns a release that a correction without `migrateOnce` has taken back before its migration had succeeded. */
+function findLostMigration({ chronicle }: ApplicationSite, correction: ShippedRelease): ShippedRelease | undefined {
+  if (correction.migrateOnce !== undefined) return undefined
+  const hasMigrated = ({ version }: ShippedRelease): boolean =>
+    [...chronicle.runs.values()].some((run) => run.version >= version && run.hasSucceeded === true)
+  return chronicle.releases
+    .filter((one) => one.withdrawnBy === correction.version && one.supersededBy === undefined)
+    .find((one) => one.migrateOnce !== undefined && !one.wasServed && !hasMigrated(one))
 }
 
 function awaitsWindow({ chronicle, running }: ApplicationSite, { migrateOnce }: ShippedRelease): boolean {

@@ -169,7 +169,11 @@ export function judgeReceipt(seen: Observations, machine: Machine, sender: Machi
 function mayAbort({ chronicle, running }: Observations, { health = [] }: Status, release: ShippedRelease): boolean {
   if (!release.wasTroubled) return false
   const hasHostsBehind = [...chronicle.installed.values()].some((version) => version < release.version)
-  if (hasHostsBehind && chronicle.lastDeployed!.migrateOnce !== undefined) return true
+  // The next migration is that of the next release, or one that is queued.
+  const isQueued = (one: ShippedRelease): boolean =>
+    one.migrateOnce !== undefined && !one.wasServed && chronicle.isStanding(one)
+  const migrates = chronicle.lastDeployed!.migrateOnce !== undefined || chronicle.releases.some(isQueued)
+  if (hasHostsBehind && migrates) return true
   const hasWorkedOn = ({ index }: Machine): boolean => (release.requests.get(index)?.successes ?? 0) > 0
   // An outage of what has worked on every host is no reason to suspect the code.
   if (!release.hasUnclearTrouble && !hasHostsBehind && running.every(hasWorkedOn)) return false
