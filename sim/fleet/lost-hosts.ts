@@ -105,11 +105,18 @@ export class LostHosts {
   #hasRestoredGrant({ index }: Machine): boolean {
     const { scenario, machines, world } = this.#fleet
     const members = [index, ...otherMembers(scenario, index)].filter((node) => !machines[node]!.departed)
-    if (!scenario.faults.some((one) => one.what === 'restore' && members.includes(one.node))) return false
+    const restores = scenario.faults.filter((one) => one.what === 'restore' && members.includes(one.node))
+    // A holder that is still there repeats its release.
+    const hasLeftBeforeRestore = (node: number): boolean => {
+      const leftAtMs = scenario.actions.find((one) => one.what === 'leave' && one.node === node)?.atMs ?? 0
+      return machines[node]!.departed && restores.some(({ atMs }) => atMs >= leftAtMs)
+    }
     const holders = members
       .flatMap((node) => (machines[node]!.durable.get('permit') as PermitState | undefined)?.grants ?? [])
       .map(({ holder }) => holder)
-    return holders.some((one) => machines[indexOfPeer(one)]!.departed && world.made.about('exclude', one).length === 0)
+    return holders.some(
+      (one) => hasLeftBeforeRestore(indexOfPeer(one)) && world.made.about('exclude', one).length === 0
+    )
   }
 
   #isLost(node: number): boolean {

@@ -104,7 +104,9 @@ function listOutages(
   const failedAtMs = own.requests.get(machine.index)?.mostFailedAtMs ?? Number.NEGATIVE_INFINITY
   const outages: ReleaseFault[] = now - failedAtMs < RECOVERY_MS ? ['errors'] : []
   // A process that has crashed counts as crashing until it has stayed up for a minute.
-  const isUnsteady = own.crashes.has(machine.index) && now - chronicle.upSinceMs.get(machine.index)! < RECOVERY_MS
+  const upSinceMs = chronicle.upSinceMs.get(machine.index)!
+  const crashedAtMs = own.crashes.get(machine.index)?.atMs ?? Number.NEGATIVE_INFINITY
+  const isUnsteady = upSinceMs - crashedAtMs < RECOVERY_MS && now - upSinceMs < RECOVERY_MS
   return isUnsteady || troubles.find('crashes', machine) !== undefined ? [...outages, 'crashes'] : outages
 }
 
