@@ -172,8 +172,13 @@ describe('the rehearsal of a database on real peers', function () {
       live.sql(database, `DELETE FROM hold; INSERT INTO hold VALUES ('${hold}', 'set')`)
       await (at === 0 ? begin() : repeat())
       await until(`step ${at} is reached`, isReached, BOUND_MS)
-      const processes = listProcesses()
-      assert.ok(processes.some((pid) => ['initdb', 'postgres'].includes(nameOf(pid)!)))
+      let processes: number[] = []
+      // Neither program runs between the end of initdb and the start of the server.
+      const hasDatabase = (): boolean => {
+        processes = listProcesses()
+        return processes.some((pid) => ['initdb', 'postgres'].includes(nameOf(pid)!))
+      }
+      await until(`a program of the database runs at step ${at}`, hasDatabase, BOUND_MS)
       await fleet.switchOff(first)
       await until(`the processes of step ${at} have ended`, () => processes.every(isEnding), BOUND_MS)
       assert.ok(existsSync(join(directory, 'postgres')))
