@@ -17,6 +17,7 @@ import {
 import { toCommandWords } from '../../base/os/shell-line.ts'
 import { type HostWishes, nameHosts, type PlannedRelease } from '../../peer/status/applications/first-hosts.ts'
 import { nameRunHost } from '../../peer/status/applications/run-hosts.ts'
+import { awaitsFirstStart } from '../../peer/status/applications/served-releases.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import type { Predecessor } from './initial-files.ts'
@@ -339,7 +340,8 @@ export async function planRelease(
       ...findings,
       droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], settings),
       corrects: faulty[0]?.version,
-      supersedes: skipped[0]?.version
+      supersedes: skipped[0]?.version,
+      followsUnserved: awaitsFirstStart(fleet.status, history.object) || undefined
     },
     good,
     restored,

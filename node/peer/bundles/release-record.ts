@@ -17,6 +17,8 @@ export const rollbackFactsSchema = z.object({
   corrects: versionSchema.optional(),
   /** The number of the first version that the release supersedes. */
   supersedes: versionSchema.optional(),
+  /** Set if the service had earlier releases, and no host had served any of them. */
+  followsUnserved: z.literal(true).optional(),
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible: versionSchema.optional(),
   /** The other such releases, oldest first. It is missing if there are none, or if upstart-peer 0.9.0 or earlier packed the release. */

@@ -49,8 +49,8 @@ export interface PreparedReturn extends FoundRollback {
 /** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
 export function withRecord(status: Status, version: number, record: ReleaseRecord | undefined): Status {
   if (record === undefined) return status
-  const { corrects, supersedes, irreversible, earlierIrreversible } = record
-  const facts = { corrects, supersedes, irreversible, earlierIrreversible }
+  const { corrects, supersedes, followsUnserved, irreversible, earlierIrreversible } = record
+  const facts = { corrects, supersedes, followsUnserved, irreversible, earlierIrreversible }
   const log = status.log.map((one) => (one.version === version ? { ...one, ...facts } : one))
   return { ...status, log }
 }

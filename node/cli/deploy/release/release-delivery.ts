@@ -14,8 +14,10 @@ import { unpackUpgrade } from '../../../authoring/pack/parent-files.ts'
 import { removeFile } from '../../../base/files/removed-trees.ts'
 import { unwritable } from '../../../base/os/system-errors.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../peer/bundles/upgrade-file.ts'
+import { awaitsFirstStart } from '../../../peer/status/applications/served-releases.ts'
 import { nameRelease } from '../../../peer/status/remedies/rollback-choice.ts'
 import { standingOf } from '../../../peer/status/report/logged-standing.ts'
+import { findLogged } from '../../../peer/status/report/logged-versions.ts'
 import { nameIn } from '../../../peer/status/report/peer-status.ts'
 import { keptUpgradePath } from '../../applications/kept-upgrades.ts'
 import { adviseCorrection } from '../../authoring/next-steps.ts'
@@ -39,8 +41,10 @@ type Fleet = FleetUpgrades & { trust: Trust }
 
 /** `undo` chooses its target again, and may pass a release that is still on trial by then (U41). */
 function describeRollback(status: Fleet['status'], restored: number): string {
-  const condition = standingOf(status, restored) === 'on trial' ? ', once that has passed its trial' : ''
-  return `; its rollback restores ${nameRelease(status, restored)}${condition}`
+  const promise = `; its rollback restores ${nameRelease(status, restored)}`
+  if (standingOf(status, restored) === 'on trial') return `${promise}, once that has passed its trial`
+  const { object } = findLogged(status, restored)!.classes[0]!
+  return awaitsFirstStart(status, object) ? `${promise}, if a host serves that first` : promise
 }
 
 /**

@@ -31,24 +31,24 @@ export const hasInstalled = ({ objects, migrations }: PeerStatus, object: string
 }
 
 /**
- * Whether a later release was signed as passing this one, and nothing shows that a host has had it. The fleet's memory begins with
- * the first release that was served, so it cannot tell what became of the releases before that one.
+ * Whether a later release was signed before the service had ever run, and nothing shows that a host has had this one since. The
+ * fleet's memory begins with the first release that was served, so it cannot tell what became of the releases before that one.
  */
-export function isSignedAsSuperseded({ log, peers }: Known, upgrade: LoggedUpgrade): boolean {
-  const { object } = upgrade.classes[0]!
-  if (upgrade.wasServed === true || peers.some((one) => hasInstalled(one, object, upgrade.version))) return false
-  return log.some(
-    ({ version, supersedes = version, classes }) =>
-      supersedes <= upgrade.version && upgrade.version < version && classes[0]!.object === object
-  )
+function precedesFirstStart({ log, peers }: Known, { version, classes, wasServed }: LoggedUpgrade): boolean {
+  const { object } = classes[0]!
+  if (wasServed === true || peers.some((one) => hasInstalled(one, object, version))) return false
+  return log.some((one) => one.followsUnserved === true && one.version > version && one.classes[0]!.object === object)
 }
 
 /** Whether hosts are waiting for a service of which the fleet remembers that it has not served yet. */
-function awaitsFirstStart({ log, peers }: Known, object: string): boolean {
+export function awaitsFirstStart({ log, peers }: Known, object: string): boolean {
   const hosts = peers.flatMap(({ objects }) => objects[object] ?? [])
   if (hosts.length === 0 || hosts.some(({ version }) => version > 0)) return false
-  const remembered = log.filter(({ classes, release }) => release !== undefined && classes[0]!.object === object)
-  return remembered.length > 0 && !remembered.some(isServed)
+  // A first release is good before it has served, and then has only a standing.
+  const remembered = log.filter(
+    (one) => (one.release ?? one.standing) !== undefined && one.classes[0]!.object === object
+  )
+  return remembered.length > 0 && !remembered.some((one) => one.wasServed === true || isServed(one))
 }
 
 /**
@@ -59,7 +59,7 @@ export function hasNeverRun({ log, peers }: Known, upgrade: LoggedUpgrade): bool
   const { version, classes, application } = upgrade
   if (application !== 'release' || isServed(upgrade)) return false
   const { object } = classes[0]!
-  if (awaitsFirstStart({ log, peers }, object)) return true
+  if (awaitsFirstStart({ log, peers }, object) || precedesFirstStart({ log, peers }, upgrade)) return true
   const findEarlierVersion = ({ objects, migrations }: PeerStatus): number | undefined => {
     const runs = objects[object]?.version ?? 0
     if (runs < version) return runs

@@ -15,7 +15,7 @@ import type {
 import { isUnmetNeed } from '../../../../src/wait-kinds.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isRunHalted } from '../applications/migration-runs.ts'
-import { hasNeverRun, isCleared, isServed, isSignedAsSuperseded } from '../applications/served-releases.ts'
+import { hasNeverRun, isCleared, isServed } from '../applications/served-releases.ts'
 import { findLogged } from './logged-versions.ts'
 import { findFailure, isGone } from './peer-status.ts'
 import { isHaltedByRehearsal } from './rehearsal-status.ts'
@@ -122,7 +122,7 @@ export function originOf(status: Observed, version: number): number {
 /** The records decide if the peer remembers nothing about a version. @param reached the newest version that is known to have run */
 function mayBeServed(status: Observed, upgrade: LoggedUpgrade, reached: number): boolean {
   if (upgrade.release !== undefined) return isServed(upgrade)
-  if (upgrade.standing === 'withdrawn' || isSignedAsSuperseded(status, upgrade)) return false
+  if (upgrade.standing === 'withdrawn') return false
   return upgrade.version <= reached && !hasNeverRun(status, upgrade)
 }
 

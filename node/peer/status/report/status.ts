@@ -364,6 +364,8 @@ export interface LoggedUpgrade {
   corrected?: true
   /** The first version that the release has superseded. It is set only if the peer has the bundle. */
   supersedes?: number | undefined
+  /** Set if no host had served any earlier release when this one was packed, and if the peer has the bundle. */
+  followsUnserved?: true | undefined
   /** What has become of a recent version of an application, unless it is replaced. Releases up to 0.6.0 omit this field. */
   release?: ReleaseStatus
   /** How the version stands. It is omitted for an old version whose facts are forgotten, and by releases up to 0.7.0. */

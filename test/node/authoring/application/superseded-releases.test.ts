@@ -131,14 +131,15 @@ describe('superseded releases', () => {
     for (const from of [0, 2]) assert.deepEqual(undo(withHop(statusWith('unknown', 'current'), from, 3)), [2, true])
   })
 
-  it('U41: undo presumes nothing about a release that was signed as superseded, but believes the hosts', () => {
+  it('U41: undo presumes nothing about the releases before the first start, but believes the hosts', () => {
     const afterHopFrom = (from: number): Status => {
       const status = withHop(statusWith('unknown', 'current'), from, 3)
-      status.log[2]!.supersedes = 2
+      delete status.log[0]!.release
+      status.log[2]!.followsUnserved = true
       return status
     }
-    assert.deepEqual(undo(afterHopFrom(0)), [1, true])
-    assert.deepEqual(undo(afterHopFrom(2)), [2, false])
+    assert.throws(() => undo(afterHopFrom(0)), /no earlier release of IntSet has served/)
+    assert.deepEqual(undo(afterHopFrom(2)), [2, true])
   })
 
   it('U41: undo returns to a superseded release that was cleared after all', () => {

@@ -64,3 +64,27 @@ describe('releases that never ran, on real peers', function () {
     await until('version 6 is current again', async () => (await findCurrent()) === 6, 60_000)
   })
 })
+
+describe('a first release that never ran, on a real peer', function () {
+  this.timeout(300_000)
+  let fleet: TillFleet
+  before(async () => {
+    fleet = new TillFleet()
+    await fleet.start([[]], { UPSTART_TEST_SPEED: '5' })
+  })
+  after(() => fleet.close())
+
+  it('U41: undo does not restore it', async () => {
+    assert.equal((await fleet.sign('hold', 'till-1')).code, 0)
+    for (const release of [1, 2]) {
+      fleet.commit(release, 'hosts: each\nrehearse: none\nschedule: immediately')
+      const { error } = await fleet.sign('deploy', '--for', '1ms')
+      if (release === 2) assert.match(error, /restores version 1 .*, if a host serves that first/)
+    }
+    assert.equal((await fleet.sign('unhold', 'till-1')).code, 0)
+    await fleet.untilServes(fleet.tills[0]!, 2)
+    const { code, error } = await fleet.sign('undo')
+    assert.notEqual(code, 0)
+    assert.match(error, /no earlier release of Till has served/)
+  })
+})

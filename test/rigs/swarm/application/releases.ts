@@ -15,6 +15,7 @@ import { checkAppended, findUndone, type UndoOptions } from '../../../../node/cl
 import type { RemoteUpgrade } from '../../../../node/peer/bundles/remote-upgrade.ts'
 import { type HostWishes, nameHosts } from '../../../../node/peer/status/applications/first-hosts.ts'
 import { nameRunHost } from '../../../../node/peer/status/applications/run-hosts.ts'
+import { awaitsFirstStart } from '../../../../node/peer/status/applications/served-releases.ts'
 import { isGone } from '../../../../node/peer/status/report/peer-status.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { EntryRequest } from '../../../../sim/machine/simulated-signatures.ts'
@@ -141,7 +142,8 @@ export class Releases {
         hasUncommitted: false,
         adapter: null,
         corrects: faulty[0]?.version,
-        supersedes: skipped[0]?.version
+        supersedes: skipped[0]?.version,
+        followsUnserved: awaitsFirstStart(status, history.object) || undefined
       },
       rollback: restored && {
         restores: restored.version,
