@@ -58,7 +58,8 @@ function isFree(seen: Observations, machine: Machine, release: ShippedRelease): 
   const { chronicle } = seen
   const { statements } = seen.told[machine.index]!
   const reached = listReached(seen, machine)
-  if (release.fault !== undefined) return false
+  // A failure of the restored release needs a retry, even if its cause was mended before the rollback.
+  if ((release.fault ?? chronicle.get(release.origin)!.fault) !== undefined) return false
   if (seen.troubles.find('no-secrets', machine) !== undefined) return false
   // A host that lacks the code of a rollback has to install the restored release first.
   if ([release, chronicle.get(release.origin)!].some((one) => mayBeGuarded(seen, machine, one))) return false
