@@ -27,6 +27,9 @@ describe('undo --to', function () {
   /** Each release adds its number to the data, so a response shows which migrations have run. */
   async function release(number: number, ...hosts: Host[]): Promise<void> {
     fleet.commit(number, true)
+    // `deploy` refuses until a host that has just joined has reported its release.
+    const haveReported = async () => (await fleet.status()).peers.every((one) => one.missed || one.release != null)
+    await until('the hosts have reported their releases', haveReported, BOUND_MS)
     await run(['deploy', '--for', '1ms'], [0, 5, 6])
     for (const host of [fleet.first, ...hosts]) await fleet.untilServes(host, number)
   }
