@@ -105,7 +105,8 @@ export class ServerReadiness {
     if (excuse === 'valid') this.#excusedUntil = now + Math.max(shortened(RECONNECT_MS), startMs)
     if (excuse === 'void') this.#excusedUntil = 0
     this.#blameIfOverdue(now)
-    return now + shortened(LOOK_MS)
+    const lookAt = now + shortened(LOOK_MS)
+    return now < this.#excusedUntil ? Math.min(lookAt, this.#excusedUntil) : lookAt
   }
 
   /**
