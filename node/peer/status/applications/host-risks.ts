@@ -70,6 +70,13 @@ export function listFailedHosts(status: Observed, object: string): PeerStatus[] 
 export const listStranded = (status: Observed, object: string): PeerStatus[] =>
   listFailedHosts(status, object).filter(({ objects }) => objects[object]!.version > 0)
 
+/** Lists those of them for which other hosts wait as their canary. No migration waits for a new host, but it can be a canary. */
+export function listFailedCanaries(status: Observed, object: string): PeerStatus[] {
+  const waits = listServiceHosts(status, object).flatMap(({ objects }) => objects[object]!.why ?? [])
+  const awaited = waits.flatMap(({ kind, peers }) => (kind === 'canary' ? peers : []))
+  return listFailedHosts(status, object).filter(({ peer }) => awaited.includes(peer))
+}
+
 /**
  * Returns another host on which to try a release that has failed only on its single canary, if that canary may be to blame. That is
  * the case if the canary is the suspect, or if it went first because the previous release had failed there too.

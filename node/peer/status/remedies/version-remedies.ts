@@ -16,7 +16,13 @@ import {
 } from '../../../../src/remedy.ts'
 import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
 import { keepsItsTurn } from '../../../../src/upgrade/standing/standing.ts'
-import { findOtherCanary, listServiceHosts, listStranded, listUnaware } from '../applications/host-risks.ts'
+import {
+  findOtherCanary,
+  listFailedCanaries,
+  listServiceHosts,
+  listStranded,
+  listUnaware
+} from '../applications/host-risks.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
@@ -380,10 +386,12 @@ function listStepsToDeploy(
     ...(aborted === undefined ? [] : [stepToAbort(aborted)]),
     ...listStepsToKeepMigration(status, object, aborted)
   ]
-  const queued = findQueuedBehind(status, object, stranded)
+  const blocking = [...stranded, ...listFailedCanaries(remaining, object)]
+  const queued = blocking.length === 0 ? undefined : findQueuedBehind(status, object, blocking)
   const aborted = queued !== undefined && remaining.log.includes(queued) ? queued : stopped
   const migrates = hasMigrateOnce(status, object) || listStepsToKeepMigration(status, object, aborted).length > 0
-  if (stranded.length === 0 || !migrates) return [...prepare(stopped), stepToDeploy(status, upgrade, text, flags)]
+  if (stranded.length === 0 || !migrates)
+    return [...prepare(migrates ? aborted : stopped), stepToDeploy(status, upgrade, text, flags)]
   const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
   const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
   const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
