@@ -42,7 +42,7 @@ export function chooseVersion(service: ServiceEvidence, host: ChoosingHost): Cho
   // The host waits for an earlier release whose migration has to come first.
   const isNext = (one: VersionEvidence): boolean =>
     host.isForOtherHosts(one.version) || !offered.has(findAwaited(service, one))
-  // A host searches for the code of any other version only while that is its target, so it would keep changing its mind.
+  // Only the newest version is passed. The search for an older one would stop, and the host would alternate between two targets.
   const newest = service.versions.at(-1)?.version
   const delayOf = (version: number): number =>
     version === newest && host.isCodeOutOfReach?.(version) ? NEVER : host.delayOf(version)

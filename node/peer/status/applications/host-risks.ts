@@ -70,9 +70,9 @@ export function listFailedHosts(status: Observed, object: string): PeerStatus[] 
 export const listStranded = (status: Observed, object: string): PeerStatus[] =>
   listFailedHosts(status, object).filter(({ objects }) => objects[object]!.version > 0)
 
-/** Lists those of them for which other hosts wait as their canary. No migration waits for a new host, but it can be a canary. */
+/** Lists the failed hosts that other hosts await as their canary. A new host is never stranded, but it can be a canary. */
 export function listFailedCanaries(status: Observed, object: string): PeerStatus[] {
-  const waits = listServiceHosts(status, object).flatMap(({ objects }) => objects[object]!.why ?? [])
+  const waits = listServiceHosts(status, object).flatMap(({ objects }) => objects[object]?.why ?? [])
   const awaited = waits.flatMap(({ kind, peers }) => (kind === 'canary' ? peers : []))
   return listFailedHosts(status, object).filter(({ peer }) => awaited.includes(peer))
 }

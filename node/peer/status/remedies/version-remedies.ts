@@ -337,7 +337,7 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
-/** A correction takes back a migration that has not run, and the new code may need it. */
+/** A correction takes back a migration that has not succeeded, and the new code may need it. */
 function listStepsToKeepMigration(status: Known, object: string, aborted: LoggedUpgrade | undefined): RemedyStep[] {
   if (hasMigrateOnce(status, object)) return []
   const queued = listQueuedMigrations(status, object)
