@@ -6,6 +6,7 @@
 
 import { randomBytes } from 'node:crypto'
 import { z } from 'zod'
+import { Refusal } from '../../../src/errors.ts'
 import { peerIdSchema } from '../../../src/names.ts'
 import { Inquiry } from '../../../src/overlay/membership/duplicate-proof.ts'
 import {
@@ -16,7 +17,6 @@ import {
 import { bytesSchema, validated } from '../../../src/validation.ts'
 import { decode } from '../../base/encoding/cbor.ts'
 import { frameOf } from '../../base/encoding/frames.ts'
-import { attestNextToEarlierRelease } from './earlier-releases.ts'
 import type { Wires } from './network.ts'
 import { RequestWire, shortWireHandler } from './request-wire.ts'
 import type { Wire } from './wire.ts'
@@ -74,8 +74,8 @@ export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {
 
 /** A process that can be asked for attestations. */
 export interface Respondent {
-  /** Resolves with undefined if the process runs a release without this protocol. Throws Refusal `Unreachable`. */
-  ask(chain: readonly Uint8Array[]): Promise<Uint8Array | undefined>
+  /** Throws Refusal `Unreachable`. */
+  ask(chain: readonly Uint8Array[]): Promise<Uint8Array>
   close(): void
 }
 
@@ -94,10 +94,10 @@ export class WireRespondent implements Respondent {
     this.#of = of
   }
 
-  async ask(chain: readonly Uint8Array[]): Promise<Uint8Array | undefined> {
+  async ask(chain: readonly Uint8Array[]): Promise<Uint8Array> {
     if (this.#wire === undefined) {
       const wire = await this.#open(AbortSignal.timeout(OPEN_TIMEOUT_MS))
-      if (wire === undefined) return undefined
+      if (wire === undefined) throw new Refusal('Unreachable', 'the process is not a peer of this fleet')
       this.#wire = new AttestWire(wire)
     }
     return await this.#wire.ask({ chain: [...chain], ...(this.#of === undefined ? {} : { of: this.#of }) })
@@ -108,11 +108,8 @@ export class WireRespondent implements Respondent {
   }
 }
 
-/**
- * Two live processes, listed in the same order as the respondents. An item is undefined if that process runs a release that
- * cannot attest.
- */
-export type ProcessPair = readonly [Attestation | undefined, Attestation | undefined]
+/** Two live processes, listed in the same order as the respondents. */
+export type ProcessPair = readonly [Attestation, Attestation]
 
 /**
  * Checks whether two respondents are different processes of the same peer. Returns both processes if that is proven,
@@ -125,12 +122,7 @@ export async function inquire(
 ): Promise<ProcessPair | undefined> {
   const inquiry = new Inquiry(peer, form, randomBytes(32))
   for (let { next } = inquiry; next !== undefined; next = inquiry.next) {
-    const answer = await respondents[next.way].ask(next.chain)
-    if (answer === undefined) {
-      const attesting = await attestNextToEarlierRelease(peer, form, respondents[1 - next.way]!, respondents[next.way])
-      return attesting === undefined ? undefined : next.way === 0 ? [undefined, attesting] : [attesting, undefined]
-    }
-    inquiry.receive(answer)
+    inquiry.receive(await respondents[next.way].ask(next.chain))
   }
   return inquiry.proof?.processes
 }

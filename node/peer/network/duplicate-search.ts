@@ -84,10 +84,7 @@ export class OwnDuplicates {
     this.#process = new OwnProcess({ peer: network.peer, form, draw, hasYielded })
   }
 
-  /**
-   * Starts serving the protocol. Call this before the network accepts connections, or other peers will assume that this process
-   * runs an older release.
-   */
+  /** Starts serving the protocol. Call this before the network accepts connections, which may be compared at once. */
   async serve(): Promise<void> {
     await serveAttest(this.#init.network, (request, from) => this.#answer(request, from))
   }
@@ -158,10 +155,8 @@ export class OwnDuplicates {
     if (this.#init.maySearch === false) return
     if (this.#searching !== undefined || this.#closing.signal.aborted) return
     const now = performance.now()
-    const { role, others } = this.#status
-    // Only one of the two processes searches. Normally the stopped process searches, since it is idle. This process also
-    // searches if the duplicate runs a release that cannot search.
-    const isSearcher = role === 'stopped' || others.some(({ process }) => process === null)
+    // Only one of the two processes searches: the stopped one, since it is idle.
+    const isSearcher = this.#status.role === 'stopped'
     if (this.#suspected.length > 0 && this.#suspectAt <= now) {
       this.#suspectAt = now + SUSPECT_MS
       this.#startSearch(this.#suspected.splice(0))
@@ -184,10 +179,8 @@ export class OwnDuplicates {
       ...intermediaries.filter((one) => one.addresses.length > 0)
     ]
     const { peer, fleet } = network
-    const found = await findProcess({ peer, fleet, form, contacts, self: this.#self, signal: this.#closing.signal })
-    if (found !== undefined && found.processes[1] === undefined)
-      this.#process.onLegacyProcess([found.address], performance.now())
-    this.#searchMs = found === undefined ? Math.min(2 * this.#searchMs, MAX_SEARCH_MS) : SEARCH_MS
+    const isFound = await findProcess({ peer, fleet, form, contacts, self: this.#self, signal: this.#closing.signal })
+    this.#searchMs = isFound ? SEARCH_MS : Math.min(2 * this.#searchMs, MAX_SEARCH_MS)
     this.#searchAt = performance.now() + this.#searchMs
     this.#update()
   }
@@ -207,17 +200,11 @@ interface Search {
   readonly signal: AbortSignal
 }
 
-/** A duplicate and the address at which it responded. The address may belong to an intermediary. */
-interface FoundProcess {
-  readonly processes: ProcessPair
-  readonly address: string
-}
-
 /**
  * Tries each contact until a duplicate is found. libp2p refuses to dial its own peer id, so the search uses a temporary node
  * with a new key.
  */
-async function findProcess(search: Search): Promise<FoundProcess | undefined> {
+async function findProcess(search: Search): Promise<boolean> {
   const { contacts, signal } = search
   // This module is loaded before a peer's objects serve, and libp2p is not.
   const libp2p = await import('./transport.ts')
@@ -228,13 +215,12 @@ async function findProcess(search: Search): Promise<FoundProcess | undefined> {
   signal.addEventListener('abort', end)
   try {
     for (const contact of contacts) {
-      if (signal.aborted) return undefined
-      const found = await inquireAt(transport, contact, search).catch(ignoreRefusal)
-      if (found !== undefined) return found
+      if (signal.aborted) return false
+      if (await inquireAt(transport, contact, search).catch(ignoreRefusal)) return true
       // The next address of the same peer needs a new connection.
       await transport.hangUp(contact.peer, true)
     }
-    return undefined
+    return false
   } finally {
     signal.removeEventListener('abort', end)
     await transport.close()
@@ -245,15 +231,14 @@ async function inquireAt(
   transport: Libp2pTransport,
   contact: Contact,
   { peer, fleet, form, self }: Search
-): Promise<FoundProcess | undefined> {
+): Promise<boolean> {
   const open = async (signal: AbortSignal) => {
     await transport.dial(contact.peer, [...contact.addresses], signal)
     return await transport.open(contact.peer, protocolOf(fleet, ATTEST), signal)
   }
   const other = new WireRespondent(open, contact.peer === peer ? undefined : peer)
   try {
-    const processes = await inquire(peer, form, [self, other])
-    return processes === undefined ? undefined : { processes, address: contact.addresses[0]! }
+    return (await inquire(peer, form, [self, other])) !== undefined
   } finally {
     other.close()
   }
@@ -363,7 +348,7 @@ export class PeerDuplicates {
       try {
         const processes = await inquire(newer.peer, form, respondents)
         if (processes !== undefined) found(newer.peer, processes)
-        return processes?.[1]?.role !== 'stopped'
+        return processes?.[1].role !== 'stopped'
       } catch (error) {
         // A Refusal usually means that the older connection is dead and will close soon.
         if (!(error instanceof Refusal)) throw error

@@ -8,7 +8,7 @@ import { comesFromSource, type Message, type MessageOf } from '../../../src/over
 import { repeat } from '../../base/os/repeating.ts'
 import { within } from '../process-protocol/deadlines.ts'
 import type { Discovery } from './discovery.ts'
-import { OVERLAY_VERSIONS, type OverlayVersion } from './earlier-releases.ts'
+import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
 import { Inbound, Outbound } from './peer-session.ts'
 import type { Part } from './piece-parts.ts'
 import type { Relays } from './relays.ts'

@@ -12,8 +12,8 @@ import {
 } from '../../../src/overlay/protocol/messages.ts'
 import { validated } from '../../../src/validation.ts'
 import { decode } from '../../base/encoding/cbor.ts'
-import { FrameReader, frameAround, frameOf, isUnshared, type Parts, sizeOf } from '../../base/encoding/frames.ts'
-import { inVersion, OVERLAY_VERSIONS, type OverlayVersion, sendsWholePieces } from './earlier-releases.ts'
+import { FrameReader, frameOf, isUnshared, type Parts, sizeOf } from '../../base/encoding/frames.ts'
+import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, parsePart, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
@@ -28,11 +28,10 @@ const MAX_MESSAGE_ITEMS = 32_768
 const frames = new WeakMap<Message, [Uint8Array]>()
 
 /**
- * Encodes a message. Frames are cached, so a message for many neighbours is encoded once. A piece's bytes are not copied.
+ * Encodes a message. Frames are cached, so a message for many neighbours is encoded once.
  * Throws Refusal `Malformed` or `Oversize`.
  */
 function frameOfMessage(message: Message): Parts {
-  if (message.kind === 'piece') return frameAround(message, MAX_MESSAGE_BYTES)
   let frame = frames.get(message)
   if (frame === undefined) {
     frame = [frameOf(message, MAX_MESSAGE_BYTES)]
@@ -55,7 +54,7 @@ interface Queued {
 export class Outbound {
   readonly #overflow: (reason: string) => void
   #wire: Wire | undefined
-  #version: OverlayVersion = OVERLAY_VERSIONS[0]!
+  #version: OverlayVersion = OVERLAY_VERSIONS[0]
   #isWritable = false
   #isEnded = false
   #queue: Queued[] = []
@@ -71,6 +70,11 @@ export class Outbound {
 
   get attached(): boolean {
     return this.#wire !== undefined
+  }
+
+  /** The protocol version that was negotiated for the last wire. */
+  get version(): OverlayVersion {
+    return this.#version
   }
 
   /** Starts sending the queue on this wire. `lost` is called when the wire closes. Messages in flight at that time may be lost. */
@@ -163,11 +167,8 @@ export class Outbound {
         if (!this.#sendPart()) return
         continue
       }
-      const { message, frame, length } = next
-      this.#queuedBytes -= length
-      const converted = message && inVersion(message, this.#version)
-      if (message !== undefined && converted === undefined) continue
-      this.#write(converted === undefined || converted === message ? frame : frameOfMessage(converted))
+      this.#queuedBytes -= next.length
+      this.#write(next.frame)
     }
   }
 
@@ -181,12 +182,11 @@ export class Outbound {
   #sendPart(): boolean {
     const piece = this.#pieces[0]
     if (piece === undefined) return false
-    const isWhole = sendsWholePieces(this.#version)
-    const frame = isWhole ? frameOfMessage(piece.message) : piece.next(this.#window)
+    const frame = piece.next(this.#window)
     if (frame === undefined) return false
-    if (!isWhole && piece.isSent && isUnshared(piece.message.bytes)) this.#wire?.spend?.(piece.message.bytes)
+    if (piece.isSent && isUnshared(piece.message.bytes)) this.#wire?.spend?.(piece.message.bytes)
     this.#write(frame)
-    if (!isWhole && !piece.isSent) return true
+    if (!piece.isSent) return true
     this.#pieces.shift()
     this.#queuedBytes -= piece.message.bytes.byteLength
     if (this.#isWritable) piece.ended()

@@ -25,8 +25,8 @@ const HANDICAP_MS = 10 * 60_000
 const MAX_OTHERS = 8
 
 export interface OtherProcess {
-  /** The random number of the process, or null if its release does not support attestations. */
-  readonly process: string | null
+  /** The random number of the process. */
+  readonly process: string
   readonly addresses: readonly string[]
   readonly role: Role
   /** The last time at which it was certainly alive, in milliseconds since this process started. */
@@ -102,11 +102,6 @@ export class OwnProcess {
       addresses: this.addresses.slice(0, 8),
       role: this.#role
     })
-  }
-
-  /** Records a process that proved, when it was dialled, that it holds the same key, but whose release does not support attestations. */
-  onLegacyProcess(addresses: readonly string[], now: number): void {
-    this.#addOther({ process: null, addresses, role: 'undecided', seenAt: now })
   }
 
   status(now: number): DuplicateStatus {

@@ -1,5 +1,5 @@
 /** A network in virtual time between `LonePeer`s. It also plays their disks for pieces, and their hosts. */
-import { inVersion, type OverlayVersion } from '../../../node/peer/network/earlier-releases.ts'
+import type { OverlayVersion } from '../../../node/peer/network/overlay-versions.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Annex, SignedAnnex } from '../../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../../src/overlay/protocol/events.ts'
@@ -206,13 +206,10 @@ export class PeerNetwork {
 
   #send(from: string, to: string, message: Message): void {
     if (!this.connected(from, to)) return
-    const [version] = [from, to].map((name) => this.#members.get(name)!.version).sort()
-    const converted = inVersion(message, version!)
-    if (converted === undefined) return
-    this.sent.push({ from, to, message: converted })
+    this.sent.push({ from, to, message })
     // Only peers with real keys have ids that the schema accepts.
-    if (this.driver(from).authority !== undefined) messageSchema.parse(converted)
-    this.#later(to, { type: 'message', from, message: converted })
+    if (this.driver(from).authority !== undefined) messageSchema.parse(message)
+    this.#later(to, { type: 'message', from, message })
   }
 
   /** A broadcast reaches the peers that are connected to its publisher. They do not forward it. */

@@ -153,9 +153,7 @@ export class IdentityConflict {
   }
 
   #found(peer: string, processes: ProcessPair): void {
-    const [one, other] = processes.map((process) =>
-      process === undefined ? 'one that runs an earlier release' : `one${at(process.addresses)}`
-    )
+    const [one, other] = processes.map(({ addresses }) => `one${at(addresses)}`)
     this.#init.alarm(ALARM, `two processes have the identity of peer ${peer}: ${one}, and ${other}`)
   }
 }

@@ -36,8 +36,7 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   }
   const fail = (error: unknown): never => assert.fail(String(error))
 
-  /** @param attests Whether the process supports the attestation protocol, which earlier releases do not. */
-  const start = async (attests = true, own = key, listen?: string[]): Promise<Process> => {
+  const start = async (own = key, listen?: string[]): Promise<Process> => {
     const network = await create(own, listen)
     const statuses: DuplicateStatus[] = []
     const form = attestationForm(FLEET, own.seed)
@@ -56,7 +55,7 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
       tickMs: 20
     })
     closing.push(() => duplicates.close())
-    if (attests) await duplicates.serve()
+    await duplicates.serve()
     record(network)
     return { network, duplicates, statuses }
   }
@@ -73,7 +72,7 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
     key = await createPeerKey()
     found = []
     entered = []
-    neighbour = (await start(true, await createPeerKey())).network
+    neighbour = (await start(await createPeerKey())).network
     const form = attestationForm(FLEET)
     const note = (_: string, processes: ProcessPair): void => void found.push(processes)
     witness = new PeerDuplicates({ fleet: FLEET, form, found: note, failed: fail, pauseMs: 10 })
@@ -130,25 +129,8 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
     assert.deepEqual([found, only.statuses], [[], []])
   })
 
-  it('a process of an older release is found, too', async () => {
-    const older = await start(false)
-    const newer = await start()
-    await enter(older)
-    await enter(newer)
-    await until('the neighbour knows', () => found.length === 1)
-    assert.deepEqual(
-      found[0]!.map((process) => process === undefined),
-      [true, false]
-    )
-    assert.equal(newer.duplicates.status.others.length, 0)
-    newer.duplicates.suspect(older.network.addresses())
-    await until('the newer one knows', () => newer.duplicates.status.others.length === 1)
-    assert.equal(newer.duplicates.status.others[0]!.process, null)
-    assert.equal(newer.duplicates.status.role, 'undecided')
-  })
-
   it('the stopped process proves through a neighbour that it is alive', async () => {
-    const original = await start(true, key, [])
+    const original = await start(key, [])
     const clone = await start()
     original.duplicates.onNeighbours(true)
     await enter(original)

@@ -9,8 +9,7 @@ import { createPeerKey, loadPeerKey, readPeerKey } from '../../../../node/peer/k
 import type { Network } from '../../../../node/peer/network/network.ts'
 import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import { Outbound } from '../../../../node/peer/network/peer-session.ts'
-import { protocolOf, type Wire, type WireHandlers } from '../../../../node/peer/network/wire.ts'
-import type { Message } from '../../../../src/overlay/protocol/messages.ts'
+import type { Wire, WireHandlers } from '../../../../node/peer/network/wire.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import { FLEET, networkContract, OTHER_FLEET, type Recorded, record, until } from './contract.ts'
 import { createMemoryNetwork, MemoryHub, MemoryTransport } from './memory-network.ts'
@@ -88,35 +87,6 @@ describe('network: libp2p', () => {
 })
 
 describe('network: sessions', () => {
-  it('J3: a peer that speaks only overlay/1.1.0 is sent neither annexes nor messages about them', async () => {
-    const network = await createMemoryNetwork({ hub, fleet: FLEET, peer: `memory${++names}x` })
-    const earlier = new MemoryTransport(hub, `memory${++names}x`)
-    const heard: unknown[] = []
-    await earlier.handle(protocolOf(FLEET, 'overlay/1.1.0'), (wire) => {
-      const reader = new FrameReader(1_000_000)
-      const data = (chunk: Uint8Array) => heard.push(...Array.from(reader.read(chunk), (one) => decode(one)))
-      wire.listen({ data, closed: () => undefined })
-    })
-    hub.join(earlier)
-    const { connected } = record(network)
-    await network.connect(earlier.peer, earlier.addresses())
-    assert.deepEqual(connected, [earlier.peer])
-    const plain = {
-      kind: 'summary',
-      head: { version: 0, hash: '0'.repeat(64) },
-      statements: '',
-      records: '',
-      census: ''
-    }
-    network.send(earlier.peer, { ...plain, annexes: '0' } as Message)
-    // An unknown kind of message would end the session.
-    network.send(earlier.peer, { kind: 'seek', peer: network.peer, by: earlier.peer, addresses: [] })
-    network.send(earlier.peer, plain as Message)
-    await until('both summaries arrive', () => heard.length === 2)
-    assert.deepEqual(heard, [plain, plain])
-    await network.close()
-  })
-
   it('a dial may take longer than a session that follows it', async () => {
     const dialled = Promise.withResolvers<void>()
     const { dial } = MemoryTransport.prototype
@@ -157,7 +127,7 @@ describe('network: sessions', () => {
           handlers = own
         }
       }
-      outbound.attach(wire as unknown as Wire, '1.2.0', () => undefined)
+      outbound.attach(wire as unknown as Wire, '1.3.0', () => undefined)
       return { sent, handlers: handlers! }
     }
     const first = attach()

@@ -54,26 +54,6 @@ describe('annexes between peers (SPEC O29)', () => {
     )
   })
 
-  it('a peer with protocol 1.1.0 passes on records only; the annexes come from another neighbour', () => {
-    for (const name of ['peerOne', 'peerTwo', 'peerThree']) fleet.add(name)
-    fleet.add('peerOld', '1.1.0')
-    chain('peerOne', 'peerOld', 'peerTwo')
-    say(fleet, 'peerOne', RELAYS)
-    fleet.run(5 * MINUTE_MS)
-    assert.ok(fleet.peer('peerTwo').queries.view.get('peerOne'))
-    assert.equal(fleet.annex('peerTwo', 'peerOne'), undefined)
-    const toOld = fleet.sent.filter(({ from, to }) => [from, to].includes('peerOld'))
-    assert.ok(toOld.length > 0 && toOld.every(({ message }) => !('annexes' in message)))
-    // All records are known there, and only the annex is new.
-    chain('peerOne', 'peerThree', 'peerTwo')
-    fleet.run(5 * MINUTE_MS)
-    assert.deepEqual(fleet.annex('peerTwo', 'peerOne')?.relays, RELAYS)
-    // Two peers that differ in annexes only do not exchange digests for ever.
-    fleet.sent.length = 0
-    fleet.run(30 * MINUTE_MS)
-    assert.ok(fleet.sent.every(({ message }) => message.kind !== 'digest'))
-  })
-
   it('a restart replaces the annex of the earlier incarnation, with and without its disk', () => {
     for (const name of ['peerOne', 'peerTwo', 'peerThree']) fleet.add(name)
     chain('peerOne', 'peerTwo', 'peerThree')
@@ -132,7 +112,7 @@ describe('annexes between peers (SPEC O29)', () => {
   it('in a fleet larger than the view annexes are stored where records are, and cause no extra rounds @long', () => {
     const names = Array.from({ length: 24 }, (_, index) => `member${String(index).padStart(2, '0')}`)
     const limits = { view: 12, strangers: 12 }
-    for (const name of names) fleet.add(name, '1.2.0', { limits })
+    for (const name of names) fleet.add(name, '1.3.0', { limits })
     for (const [index, name] of names.entries())
       for (const step of [1, 7]) fleet.join(name, names[(index + step) % names.length]!)
     fleet.run(20 * MINUTE_MS)
@@ -161,7 +141,7 @@ describe('annexes between peers (SPEC O29)', () => {
   it('in a fleet larger than the view, the neighbours of a restarted peer receive its annex without a full exchange', () => {
     const names = Array.from({ length: 14 }, (_, index) => `member${String(index).padStart(2, '0')}`)
     const limits = { view: 8, strangers: 3, degree: 3, degreeMax: 5 }
-    for (const name of names) fleet.add(name, '1.2.0', { limits, annex: { relays: RELAYS } })
+    for (const name of names) fleet.add(name, '1.3.0', { limits, annex: { relays: RELAYS } })
     for (const one of names) for (const other of names) if (one < other) fleet.way(one, other)
     chain(...names)
     fleet.run(20 * MINUTE_MS)
@@ -179,7 +159,7 @@ describe('annexes between peers (SPEC O29)', () => {
   })
 
   it('a neighbour that asks again receives the annex again, because it may have restarted', () => {
-    for (const name of ['one', 'two']) fleet.add(name, '1.2.0', { annex: { relays: RELAYS } })
+    for (const name of ['one', 'two']) fleet.add(name, '1.3.0', { annex: { relays: RELAYS } })
     chain('one', 'two')
     fleet.run(MINUTE_MS)
     fleet.sent.length = 0

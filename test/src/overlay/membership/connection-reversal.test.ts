@@ -49,7 +49,7 @@ describe('peers that cannot be dialled', () => {
   it('a peer that announces no address connects from its side, without a relay', () => {
     fleet.add('peerHub')
     fleet.relay('peerHub')
-    fleet.add('homeOne', '1.2.0', { addresses: [], limits: { degree: 1 } })
+    fleet.add('homeOne', '1.3.0', { addresses: [], limits: { degree: 1 } })
     fleet.join('homeOne', 'peerHub')
     fleet.run(MINUTE_MS)
     fleet.add('peerTwo')
@@ -60,10 +60,9 @@ describe('peers that cannot be dialled', () => {
     assert.equal(fleet.annex('peerTwo', 'homeOne'), undefined)
   })
 
-  it('requests for a peer that is down back off, and peers of earlier releases get none', () => {
+  it('requests for a peer that is down back off', () => {
     for (const name of ['peerOne', 'peerTwo', 'peerGone']) fleet.add(name)
-    fleet.add('peerOld', '1.1.0')
-    for (const other of ['peerTwo', 'peerGone', 'peerOld']) fleet.join('peerOne', other)
+    for (const other of ['peerTwo', 'peerGone']) fleet.join('peerOne', other)
     fleet.run(MINUTE_MS)
     fleet.remove('peerGone')
     fleet.sent.length = 0
@@ -73,7 +72,6 @@ describe('peers that cannot be dialled', () => {
       return seeks().length - before
     })
     assert.ok(counts[0]! > 0 && counts[0]! < 40 && counts[2]! <= 8, `${counts}`)
-    assert.ok(seeks().every(({ to }) => to !== 'peerOld'))
   })
 
   it('requests back off separately for many peers, most of which are down at once', () => {

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
-import { inVersion } from '../../../../../node/peer/network/earlier-releases.ts'
 import { findLastingHalts } from '../../../../../node/peer/status/rollout/lasting-halts.ts'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
@@ -199,12 +198,6 @@ describe('reports of a halt', () => {
     const { lone, sign, offer } = release({ limits: { view: 8 } })
     for (let at = 0; at < 20; at++) offer(sign({ crashes: 3 }, {}, `till-${at}`))
     assert.equal([...lone.durable.keys()].filter((key) => key.startsWith('halt/')).length, 8)
-  })
-
-  it('J3: a peer of an earlier release is sent no report', () => {
-    const message = { kind: 'halt', record: new Uint8Array(), ageMs: 0 } as const
-    const sent = (['1.1.0', '1.2.0', '1.3.0'] as const).map((version) => inVersion(message, version))
-    assert.deepEqual(sent, [undefined, undefined, message])
   })
 })
 
