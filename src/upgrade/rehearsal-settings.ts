@@ -7,7 +7,7 @@ import { tryParseJson } from '../text-decoding.ts'
 
 export const SETTINGS_FILE = 'upstart-rehearsal.json'
 
-/** The edition of the rules that this release packs versions for. */
+/** Without this value in `rules`, a peer of 0.11.0 judges a version by laxer rules. */
 export const CURRENT_RULES = 2
 
 /** A timer for more than 24.8 days fires at once, so a longer limit is read as this one. */
@@ -24,7 +24,7 @@ const releaseRulesSchema = z.object({
 })
 
 const settingsSchema = z.object({
-  /** The edition of the rules that decide what halts. It is missing if release 0.3.0 packed the version. */
+  /** Only peers of 0.11.0 read it. */
   rules: z.number().optional(),
   /** The peers that rehearse. It is missing if the version was not packed for rehearsals on peers. */
   peers: z.enum(['canaries', 'all', 'none']).optional(),
@@ -52,10 +52,7 @@ const fileSchema = z.object({ classes: z.record(z.string(), settingsSchema) })
 
 export type RehearsalSettings = z.infer<typeof settingsSchema>
 export type ReleaseRules = z.infer<typeof releaseRulesSchema>
-export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'rules' | 'release'>
-
-/** Whether a version is judged by today's rules. A version that release 0.3.0 packed keeps the rules of that release. */
-export const hasCurrentRules = ({ rules = 1 }: Pick<Declared, 'rules'>): boolean => rules >= CURRENT_RULES
+export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'release'>
 
 /** @param classes the settings by the class's name in the new version */
 export const encodeRehearsalSettings = (classes: Record<string, RehearsalSettings>): Uint8Array =>
@@ -63,5 +60,5 @@ export const encodeRehearsalSettings = (classes: Record<string, RehearsalSetting
 
 export function parseRehearsalSettings(text: string, className: string): RehearsalSettings {
   const classes = fileSchema.safeParse(tryParseJson(text)).data?.classes ?? {}
-  return Object.hasOwn(classes, className) ? classes[className]! : { rules: CURRENT_RULES, changes: [], loses: [] }
+  return Object.hasOwn(classes, className) ? classes[className]! : { changes: [], loses: [] }
 }

@@ -15,7 +15,6 @@
 
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasCurrentRules } from '../../../src/upgrade/rehearsal-settings.ts'
 import { judgeRelease, type Rewrite } from './applications/release-verdict.ts'
 import { SharedCode } from './applications/shared-code.ts'
 import { listVolumeGaps } from './applications/volume-gaps.ts'
@@ -82,7 +81,6 @@ interface Migrated {
 /** One rehearsal. A failed step stops only the steps that depend on it, and a report can be made at any moment. */
 class Rehearsal {
   readonly #plan: RehearsalPlan
-  readonly #isLegacy: boolean
   readonly #reading: Reading
   readonly #steps: Steps
   readonly #stage: Stage
@@ -107,12 +105,8 @@ class Rehearsal {
 
   constructor(plan: RehearsalPlan) {
     this.#plan = plan
-    this.#isLegacy = !hasCurrentRules(plan.declared)
     const { release } = plan.declared
-    this.#reading = {
-      isLegacy: this.#isLegacy,
-      ...(release && { data: release.data, scratchTables: release.scratchTables })
-    }
+    this.#reading = release === undefined ? {} : { data: release.data, scratchTables: release.scratchTables }
     this.#inspector = new Inspector(plan)
     this.#steps = new Steps(plan, SharedCode.of(plan, this.#inspector))
     this.#stage = this.#steps.stage
@@ -314,8 +308,7 @@ class Rehearsal {
     if (noData === undefined) return { directory, noData, noService }
     await this.#stage.remove(directory)
     const isFailedStart = noService === undefined && this.#hasFailed(after) && this.#stage.step !== MIGRATION
-    if (isIsolated && isFailedStart && (after === 'upgrade' || !this.#isLegacy))
-      return await this.#migrate(after, from, noData)
+    if (isIsolated && isFailedStart) return await this.#migrate(after, from, noData)
     return { directory, noData, noService: noData }
   }
 
@@ -337,10 +330,7 @@ class Rehearsal {
 
   /** Rolls the state back and compares it. Returns that state, or the reason why its version cannot serve. */
   async #rollBack(upgraded: Migrated): Promise<string | Why> {
-    const { directory, noData, noService } =
-      this.#isLegacy && this.#hasFailed('upgrade')
-        ? { ...upgraded, noData: upgraded.noService }
-        : await this.#migrate('rollback', upgraded.directory, upgraded.noService)
+    const { directory, noData, noService } = await this.#migrate('rollback', upgraded.directory, upgraded.noService)
     const onlyLosses = this.#plan.declared.release !== undefined
     // The rollback of a correction also reverses what the faulty version has added, so it cannot restore the original data.
     // If this host cannot be rolled back, the migrated data is still searched for losses.
@@ -411,7 +401,7 @@ class Rehearsal {
     const own = joinOutcomes(this.#ownChanges).findings
     const combine = this.#isIrrevocable ? combineUnreverted : combineLosses
     const losses = combine(this.#counted?.findings ?? [], restored)
-    const { findings, gaps } = joinOutcomes(losses.map((one) => withoutOwnChanges(one, own, this.#isLegacy)))
+    const { findings, gaps } = joinOutcomes(losses.map((one) => withoutOwnChanges(one, own)))
     const { declared } = this.#plan
     // Nobody has to wait for a comparison whose result the author has accepted in advance.
     const excuse = (gap: Gap): Gap =>

@@ -25,11 +25,10 @@ export const isCondition = ([name]: readonly [string, string]): boolean =>
 /**
  * Returns the method of a call, or the route of a request, such as "GET /invoices/*" or "POST /rpc#balance". A route may still
  * contain users' data, because an id can look like a name.
- * @param isLegacy whether to leave out the operation, as release 0.3.0 did
  */
-export function routeOf(sample: Sample, isLegacy = false): string {
+export function routeOf(sample: Sample): string {
   if (isCall(sample)) return sample.method
   const path = sample.target.split('?', 1)[0]!.split('/').map(withoutId).join('/')
-  const operation = isLegacy ? '' : operationOf(sample)
+  const operation = operationOf(sample)
   return `${sample.method} ${path}${operation === '' ? '' : `#${operation}`}`
 }

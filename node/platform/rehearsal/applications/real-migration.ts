@@ -49,7 +49,7 @@ interface Observed {
 async function observe(plan: ComparisonPlan): Promise<Observed> {
   const { host, states, copies, reserveBytes, signal } = plan
   const { data, scratchTables } = plan.declared.release!
-  const reading: Reading = { isLegacy: false, data, scratchTables }
+  const reading: Reading = { data, scratchTables }
   const observed: Observed = { outcomes: [], gaps: [], failure: null }
   const endWith = (why: Why): Observed => ({ ...observed, gaps: [...observed.gaps, { ...ALL_DATA, ...why }] })
   const readable = [states.before, states.after]

@@ -1,6 +1,5 @@
 /** Keeps the responses that a rehearsal has observed, and derives findings and gaps from them. It starts no process and reads no file. */
 import { listNeeds, missingPermissions } from '../../../../src/upgrade/permissions.ts'
-import { hasCurrentRules } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { routeOf, type Sample } from '../../../peer/daemon/sampling/samples.ts'
 import type { Why } from '../coverage.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from '../findings.ts'
@@ -64,8 +63,8 @@ export const explainUnanswered = (...seen: (Observation | undefined)[]): Why => 
 export const mayLackNeeds = ({ old, next, isIsolated }: Pick<EvidencePlan, 'old' | 'next' | 'isIsolated'>): boolean =>
   isIsolated && missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0
 
-const noiseIn = (old: readonly Round[], isLegacy: boolean): Noise =>
-  compareRounds({ old, now: old[0]!, after: 'upgrade', subtypes: [], isLegacy }).noise
+const noiseIn = (old: readonly Round[]): Noise =>
+  compareRounds({ old, now: old[0]!, after: 'upgrade', subtypes: [] }).noise
 
 /**
  * The observations of one rehearsal. A further run of the old version can only remove findings, because it shows more of what
@@ -84,15 +83,13 @@ export class Evidence {
   /** The rounds of further processes of the later versions, which show whether a difference recurs with fresh replies. */
   readonly #again: Observed[] = []
   readonly #plan: EvidencePlan
-  readonly #isLegacy: boolean
 
   constructor(plan: EvidencePlan) {
     this.#plan = plan
-    this.#isLegacy = !hasCurrentRules(plan.declared)
   }
 
   placeOf(sample: Sample): Place {
-    return { kind: 'route', name: routeOf(sample, this.#isLegacy) }
+    return { kind: 'route', name: routeOf(sample) }
   }
 
   add(after: Moment, phase: Phase, round: Round): void {
@@ -209,7 +206,7 @@ export class Evidence {
     const again = this.repeated.writes ?? []
     if (![...again].some(([sample, { outcome }]) => outcome === 'refusal' && old.get(sample)?.outcome === 'success'))
       return false
-    const known = noiseIn(this.old.writes, this.#isLegacy)
+    const known = noiseIn(this.old.writes)
     return [...this.#newNoise('writes')!].some(([route, paths]) =>
       [...paths].some((path) => !known.get(route)?.has(path))
     )
@@ -218,7 +215,7 @@ export class Evidence {
   #newNoise(phase: Phase): Noise | undefined {
     const first = this.#observed.find((one) => one.after === 'upgrade' && one.phase === phase)?.round
     const second = this.repeated[phase]
-    return first && second && noiseIn([first, second], this.#isLegacy)
+    return first && second && noiseIn([first, second])
   }
 
   /**
@@ -252,9 +249,8 @@ export class Evidence {
     const comparesForms = after === 'upgrade' && this.#plan.declared.release !== undefined
     const followsWrites = phase === 'rereads' || phase === 'restarted'
     const otherReads = followsWrites ? this.old.reads : [...this.old.rereads, ...this.old.restarted]
-    // The rules of release 0.3.0 ignore all values of a field that varies, which must not hide changes of the existing data.
-    const elsewhere = phase === 'writes' || (this.#isLegacy && !followsWrites) ? [] : otherReads
-    const rules = { after, subtypes, noise, comparesForms, followsWrites, isLegacy: this.#isLegacy }
+    const elsewhere = phase === 'writes' ? [] : otherReads
+    const rules = { after, subtypes, noise, comparesForms, followsWrites }
     // The clients of an application usually name no version and so use the first one, which reads as if that release had responded.
     const omitsVersions = this.#plan.declared.release?.hasAdapter === false
     const comparison = compareRounds({ old, now, elsewhere, omitsVersions, ...rules })

@@ -95,21 +95,14 @@ export class Player {
   readonly #bodies = new Map<string, Buffer>()
   /** The routes that have timed out. Streams and long polls would otherwise use up the time of the rehearsal. */
   readonly #slow = new Map<string, Observation>()
-  readonly #isLegacy: boolean
   #keptBytes = 0
   #calls = 0
 
-  /** @param isLegacy whether to send reads only without their conditions, as release 0.3.0 did */
-  constructor(
-    samples: readonly Sample[],
-    credentials: Readonly<Record<string, string | undefined>> = {},
-    isLegacy = false
-  ) {
+  constructor(samples: readonly Sample[], credentials: Readonly<Record<string, string | undefined>> = {}) {
     const requests = samples.filter((one): one is RecordedRequest => !isCall(one))
     const sources = new Set(requests.flatMap(({ given }) => Object.values(given).map(({ answer }) => answer)))
     this.logins = requests.filter(({ id }) => sources.has(id))
     this.#credentials = credentials
-    this.#isLegacy = isLegacy
   }
 
   /** Sends the samples whose versions the target serves. */
@@ -135,13 +128,11 @@ export class Player {
     if (slow !== undefined) return slow
     if (isCall(sample)) return await (calls ? this.#callWithFleet(process, sample, calls) : this.#call(process, sample))
     if (!isReadingMethod(sample.method) || !sample.headers.some(isCondition)) return await this.#ask(process, sample)
-    if (!this.#isLegacy) {
-      const seen = await this.#ask(process, sample)
-      if (seen?.status !== '304') return seen
-    }
+    const seen = await this.#ask(process, sample)
+    if (seen?.status !== '304') return seen
     // A 304 stands for the complete response, which the other version may send instead if its validators differ.
     const complete = await this.#ask(process, { ...sample, headers: sample.headers.filter((one) => !isCondition(one)) })
-    return this.#isLegacy ? complete : complete && { ...complete, isUnmodified: true }
+    return complete && { ...complete, isUnmodified: true }
   }
 
   async #ask(process: Target['process'], sample: RecordedRequest): Promise<Observation | undefined> {
@@ -211,10 +202,8 @@ export class Player {
       const { statusCode = 0, headers: received } = response
       const kept = await this.#keep(response)
       const answer = { status: statusCode, headers: pairsOf(response), body: kept.bytes }
-      // Release 0.3.0 has judged the status alone.
-      const judged = this.#isLegacy ? { status: statusCode, headers: [] } : answer
       const isFailing = (one: number): boolean => isFailureStatus(one, process.failureStatuses)
-      const { outcome, detail } = judgeResponse({ ...sample, headers }, judged, isFailing)
+      const { outcome, detail } = judgeResponse({ ...sample, headers }, answer, isFailing)
       const served = outcome === 'success' ? 'success' : 'refusal'
       return {
         outcome: PACED.has(statusCode) ? 'unknown' : served,

@@ -13,7 +13,6 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasCurrentRules } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { isCall, routeOf, type Sample } from '../../../peer/daemon/sampling/samples.ts'
 import { findReplacedResponses, type IsReplaced } from '../applications/sampled-assets.ts'
 import { ALL_RESPONSES, type Outcome, type Why } from '../coverage.ts'
@@ -62,7 +61,6 @@ const NOT_RECURRED: Why = {
   cause: 'error',
   reason: 'a difference may be due to live data, and could not be tried again'
 }
-const UNCONFIRMED = 'the old version did not run again, so the difference may be a time or a random value'
 const AT_NEW_VERSION = { ...ALL_RESPONSES, element: 'some reads at the new version' }
 export const AFTER_ROLLBACK = { ...ALL_RESPONSES, element: 'responses after the rollback' }
 
@@ -124,7 +122,7 @@ export class Replay {
     this.#checkpoint = checkpoint
     this.#evidence = new Evidence(plan)
     this.#newReads = new NewVersionReads(plan)
-    this.#player = new Player([...reads, ...writes], credentials, !hasCurrentRules(declared))
+    this.#player = new Player([...reads, ...writes], credentials)
     this.#endsAt = performance.now() + (limitMs ?? Number.POSITIVE_INFINITY)
     this.#reads = limitMs === undefined ? reads : interleave(reads)
     // After a write whose behaviour changes on purpose, no response would be comparable.
@@ -432,7 +430,6 @@ export class Replay {
   conclude(unfinished: Why | undefined): Replayed {
     const judgement = this.#evidence.judge()
     const { responses, compared, ignored } = judgement
-    const isStrict = hasCurrentRules(this.#plan.declared)
     const unconfirmed = explainUnconfirmed(this.#hasFailedControl, unfinished)
     const { pending = [], settled = [] } = Object.groupBy(responses, ({ finding, isPending }) =>
       finding.halts && isPending ? 'pending' : 'settled'
@@ -440,7 +437,7 @@ export class Replay {
     const judged = settled.map((one) => {
       const { finding, isConfirmed } = one
       if (isConfirmed || !finding.halts || finding.kind === 'fails') return one
-      return { ...one, finding: isStrict ? { ...finding, unconfirmed } : excused(finding, UNCONFIRMED) }
+      return { ...one, finding: { ...finding, unconfirmed } }
     })
     const [reads, writes] = [this.#reads, this.#writes].map((some) => some.filter((one) => compared.upgrade.has(one)))
     const countRefused = (samples: readonly Sample[], [round]: readonly Round[]) =>

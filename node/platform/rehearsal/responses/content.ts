@@ -20,13 +20,12 @@ export interface Content {
   json?: string
 }
 
-/** Returns the contents of the tags by their names. @param isJoined whether a tag's attributes and text are one value */
-function readTags(text: string, isJoined: boolean): Record<string, string[]> {
+/** Returns the contents of the tags by their names. */
+function readTags(text: string): Record<string, string[]> {
   const parts: { name: string; text: string }[] = []
   const onopentag = (name: string, attributes: Record<string, string>): void => {
-    const pairs = Object.entries(attributes)
-    if (!isJoined) for (const [key, value] of pairs) parts.push({ name: `${name}.${key}`, text: value })
-    parts.push({ name, text: isJoined ? pairs.map(([key, value]) => `${key}="${value}"`).join(' ') : '' })
+    for (const [key, value] of Object.entries(attributes)) parts.push({ name: `${name}.${key}`, text: value })
+    parts.push({ name, text: '' })
   }
   const ontext = (more: string): void => {
     if (parts.length > 0) parts.at(-1)!.text += more
@@ -116,11 +115,8 @@ const OPAQUE_TYPE = /^(image\/(?!svg)|audio\/|video\/|font\/|application\/(octet
 export const hasContent = ({ body, headers }: Observation): boolean =>
   body!.bytes !== undefined || OPAQUE_TYPE.test(headers?.['content-type'] ?? '')
 
-/**
- * @param isLegacy whether to read pages as XML and all other text as lines, as release 0.3.0 did
- * @param old the content to compare with, so that both tables are read in the same way
- */
-export function contentOf(sample: Sample, { body, headers }: Observation, isLegacy: boolean, old?: Content): Content {
+/** @param old the content to compare with, so that both tables are read in the same way */
+export function contentOf(sample: Sample, { body, headers }: Observation, old?: Content): Content {
   const { bytes = Buffer.of(), digest } = body!
   const structure = (value: unknown): Content => ({ format: 'structure', value })
   if (isCall(sample)) return structure(Encoded.from(bytes).value ?? null)
@@ -128,19 +124,16 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   const type = headers?.['content-type']?.toLowerCase() ?? ''
   const isUnicode = isUtf8(bytes)
   const summary = `${bytes.length} bytes with the SHA-256 ${digest}`
-  if (!isUnicode && (isLegacy || !type.startsWith('text/'))) return structure(summary)
+  if (!isUnicode && !type.startsWith('text/')) return structure(summary)
   const text = bytes.toString(isUnicode ? 'utf8' : 'latin1')
   const json = parseJson(text)
   if (json !== undefined) return { ...structure(json), json: text }
-  if (!isLegacy) {
-    if (type.includes('html') && text.includes('<'))
-      return { format: 'page', value: summary, page: pageIn(bytes, text) }
-    if (/csv|tab-separated/.test(type)) return readTable(text, old?.hasHeading)
-    if (/css|javascript/.test(type)) return { format: 'asset', value: summary }
-  }
-  const tags = /html|xml/.test(type) ? readTags(text, isLegacy) : {}
+  if (type.includes('html') && text.includes('<')) return { format: 'page', value: summary, page: pageIn(bytes, text) }
+  if (/csv|tab-separated/.test(type)) return readTable(text, old?.hasHeading)
+  if (/css|javascript/.test(type)) return { format: 'asset', value: summary }
+  const tags = /html|xml/.test(type) ? readTags(text) : {}
   if (Object.keys(tags).length === 0) return { format: 'lines', value: text.split('\n') }
-  return isLegacy ? structure(tags) : { ...structure(tags), items: readItems(text) }
+  return { ...structure(tags), items: readItems(text) }
 }
 
 /** Such links name a page's assets, which belong to its template. */

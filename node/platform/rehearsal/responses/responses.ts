@@ -8,7 +8,7 @@ import { isCall, routeOf, type Sample } from '../../../peer/daemon/sampling/samp
 import { excused, type Finding, MAX_EXAMPLES, type Moment } from '../findings.ts'
 import type { Observation, Round } from '../replay/player.ts'
 import type { Gap } from '../report.ts'
-import { namedPaths, ROOT, shortened } from './fields.ts'
+import { namedPaths, shortened } from './fields.ts'
 import { type Difference, type Pair, RouteComparison, type RouteGap } from './route-comparison.ts'
 
 /** The paths at which a version differs from itself, by route. */
@@ -27,8 +27,6 @@ export interface ComparisonInit {
   followsWrites?: boolean
   /** Further paths to ignore. @default none */
   noise?: Noise | undefined
-  /** Whether the version was packed by release 0.3.0, and so keeps the rules of that release. @default false */
-  isLegacy?: boolean
   /** Whether a form that has lost a field is a finding of its own. @default false */
   comparesForms?: boolean
   /** Whether examples leave out the version that a client has used. @default false */
@@ -89,11 +87,11 @@ function toFinding(
   differences: readonly Difference[],
   subject: string,
   of: number,
-  { after, isLegacy = false, omitsVersions = false }: ComparisonInit
+  { after, omitsVersions = false }: ComparisonInit
 ): Finding {
   const { kind, sample, excuse } = differences[0]!
   const paths = differences.flatMap((one) => one.paths)
-  const fields = namedPaths(paths).filter((path) => !isLegacy || path !== ROOT)
+  const fields = namedPaths(paths)
   const hasStatuses = (kind === 'status' || kind === 'fails') && !isCall(sample)
   const finding: Finding = {
     kind,
@@ -113,13 +111,13 @@ function toFinding(
 }
 
 export function compareRounds(init: ComparisonInit): Comparison {
-  const { old, now, after, subtypes, noise, isLegacy = false, comparesForms = false } = init
+  const { old, now, after, subtypes, noise, comparesForms = false } = init
   const { elsewhere = [], followsWrites = false } = init
   const runsOf = (rounds: readonly Round[], sample: Sample) => rounds.flatMap((round) => round.get(sample) ?? [])
   // A status that varies only after the writes says nothing about the reads before them.
   const hasSteadyStatus = (pair: Pair): boolean =>
     hasOneStatus(pair.old) && (!followsWrites || hasOneStatus(pair.elsewhere))
-  const rules = { subtypes, isLegacy, comparesForms, followsWrites, isRollback: after === 'rollback' }
+  const rules = { subtypes, comparesForms, followsWrites, isRollback: after === 'rollback' }
   const pairs = [...now]
     .filter(([sample]) => old[0]?.has(sample))
     .map(
@@ -128,7 +126,7 @@ export function compareRounds(init: ComparisonInit): Comparison {
     .filter(isObserved)
   const compared = pairs.filter(hasSteadyStatus).map(({ sample }) => sample)
   const result: Comparison = { findings: [], compared, notCompared: [], noise: new Map() }
-  for (const [route, all] of Map.groupBy(pairs, ({ sample }) => routeOf(sample, isLegacy))) {
+  for (const [route, all] of Map.groupBy(pairs, ({ sample }) => routeOf(sample))) {
     const some = all.filter(hasSteadyStatus)
     const successes = some.filter(succeedsAsBefore)
     const comparison = new RouteComparison(successes, { ...rules, noise: noise?.get(route) })

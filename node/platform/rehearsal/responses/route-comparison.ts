@@ -51,7 +51,6 @@ export type RouteGap = Omit<Gap, 'kind' | 'name'>
 export interface RouteInit {
   subtypes: readonly number[]
   noise: Iterable<string> | undefined
-  isLegacy: boolean
   comparesForms: boolean
   followsWrites: boolean
   isRollback: boolean
@@ -152,7 +151,7 @@ export class RouteComparison {
     this.#variation = new Variation(init.noise)
     for (const pair of pairs) {
       const runs = successesIn(pair.old)
-      if (!init.isLegacy) this.#variation.learn(runs.map(headerValuesOf))
+      this.#variation.learn(runs.map(headerValuesOf))
       if (isKept(pair) && !hasOneBody(runs))
         this.#withinLimits(() => this.#variation.learn(this.#oldContents(pair).map((one) => this.#keysOf(one))))
     }
@@ -160,8 +159,8 @@ export class RouteComparison {
   }
 
   #learnElsewhere(): void {
-    const { isLegacy, followsWrites, isRollback } = this.#init
-    const headers = isLegacy ? [] : this.#pairs.map(({ elsewhere }) => successesIn(elsewhere).map(headerValuesOf))
+    const { followsWrites, isRollback } = this.#init
+    const headers = this.#pairs.map(({ elsewhere }) => successesIn(elsewhere).map(headerValuesOf))
     const needsBodies = this.noise.size > 0 || this.#pairs.some(({ elsewhere }) => !hasOneBody(successesIn(elsewhere)))
     const readKeys = ({ sample, elsewhere }: Pair): Keys[] =>
       this.#withinLimits(() => this.#contentsOf(sample, elsewhere).map((one) => this.#keysOf(one))) ?? []
@@ -194,7 +193,7 @@ export class RouteComparison {
     if (pair.old[0]!.headers?.['content-type']?.toLowerCase().includes('html') !== true) return []
     const old = this.#oldContents(pair).flatMap(({ page }) => page ?? [])
     if (old.length === 0) return []
-    const { page } = this.#contentOf(sample, now)
+    const { page } = contentOf(sample, now)
     const renamed = page === undefined ? new Map<string, string>() : findRenamedFields(old, page)
     const lost = findLostFields(old, page === undefined ? [] : renameControls(page, renamed).forms)
     const was = 'a form with that field'
@@ -222,15 +221,11 @@ export class RouteComparison {
     }
   }
 
-  #contentOf(sample: Sample, response: Observation): Content {
-    return contentOf(sample, response, this.#init.isLegacy)
-  }
-
   /** Returns the old version's first body, and then the distinct bodies of its other runs. */
   #contentsOf(sample: Sample, runs: readonly Observation[]): Content[] {
     const [first, ...others] = successesIn(runs).filter(hasContent)
     const distinct = new Map(others.map((one) => [one.body!.digest, one]))
-    return first === undefined ? [] : [first, ...distinct.values()].map((one) => this.#contentOf(sample, one))
+    return first === undefined ? [] : [first, ...distinct.values()].map((one) => contentOf(sample, one))
   }
 
   #oldContents({ sample, old }: Pair): Content[] {
@@ -240,8 +235,7 @@ export class RouteComparison {
   /** Text is split into words, so that a time in a line does not hide the rest of the line. */
   #keysOf({ format, value, page }: Content): Keys {
     if (page !== undefined) return keysOfPage(page)
-    const hasWords = format === 'lines' && !this.#init.isLegacy
-    const parts = hasWords ? (value as string[]).flatMap((line) => line.split(/[\s,;|]+/)) : value
+    const parts = format === 'lines' ? (value as string[]).flatMap((line) => line.split(/[\s,;|]+/)) : value
     return new Map([...columnsOf(parts)].map(([path, column]) => [path, column.map(scalarKey)]))
   }
 
@@ -260,7 +254,6 @@ export class RouteComparison {
   }
 
   #compareHeaders(pair: Pair): Difference | undefined {
-    if (this.#init.isLegacy) return undefined
     const runs = successesIn(pair.old).map(headerValuesOf)
     const after = headerValuesOf(pair.now)
     return toDifference(
@@ -274,7 +267,7 @@ export class RouteComparison {
     if (pair.old[0]!.body!.digest === now.body!.digest) return undefined
     if (!isKept(pair)) return void this.#gaps.add(TOO_LARGE)
     const old = this.#oldContents(pair)
-    const after = contentOf(sample, now, this.#init.isLegacy, old[0])
+    const after = contentOf(sample, now, old[0])
     if (old[0]!.format === 'asset' && after.format === 'asset') return toNote(sample)
     if (old[0]!.page === undefined || after.page === undefined) return this.#compareValues(pair, old, after)
     return this.#comparePages(
@@ -302,12 +295,12 @@ export class RouteComparison {
     const after = columnsOf(now.value)
     const columns = differingColumns(before, after)
     const added = this.#init.subtypes.includes(sample.version) ? columns.filter(({ isAdded }) => isAdded) : []
-    const filled = this.#init.isLegacy || added.length === 0 ? [] : findFilled(before, after, added)
+    const filled = added.length === 0 ? [] : findFilled(before, after, added)
     const ignored = new Set([...noise, ...filled, ...pathsOf(added)])
     const compared = columns.filter(({ path }) => !ignored.has(path))
     const changes: Change[] = compared.filter(({ isRounded }) => !isRounded)
     const rounded = findComputed(before, after)
-    if (!this.#init.isLegacy && noise.size > 0) {
+    if (noise.size > 0) {
       const runs = old.map((one) => this.#keysOf(one))
       const keys = this.#keysOf(now)
       for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path, rounded.has(path)))
@@ -321,7 +314,6 @@ export class RouteComparison {
       toDifference(sample, findRespelled(old[0]!, now, new Set([...ignored, ...pathsOf(columns)])), RESPELLED)
     ]
     const changed = toDifference(sample, changes)
-    if (changed !== undefined && this.#init.isLegacy) return [changed, ...notes]
     // The author may declare the changed paths, so the other values must still belong together.
     for (const { path } of changes) ignored.add(path)
     const moved = this.#compareArrangement(pair, old, now, { ignored, rounded })
@@ -356,7 +348,7 @@ export class RouteComparison {
   }
 
   #findSortedPaths(): string[] {
-    const all = this.#pairs.filter(isKept).map(({ sample, old }) => columnsOf(this.#contentOf(sample, old[0]!).value))
+    const all = this.#pairs.filter(isKept).map(({ sample, old }) => columnsOf(contentOf(sample, old[0]!).value))
     const paths = new Set(all.flatMap((columns) => [...columns.keys()]))
     const { noise } = this
     return [...paths].filter((path) => {

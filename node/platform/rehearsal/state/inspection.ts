@@ -25,7 +25,6 @@ export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
 
 /** How the states of one rehearsal are read. */
 export interface Reading {
-  isLegacy: boolean
   /** The only paths that hold data, if the version says so. */
   data?: readonly string[]
   scratchTables?: readonly string[] | undefined
@@ -58,7 +57,7 @@ const INSPECTIONS = {
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
     const before = inventoryOf(snapshot, reading)
     const after = readState(upgraded, reading)
-    const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
+    const { findings, gaps } = compareCounts(before, after)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(
       (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
@@ -67,7 +66,7 @@ const INSPECTIONS = {
     return { findings, gaps, collections, ...(reading.data && { schemas: findSchemaChanges(before, after) }) }
   },
   compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
-    compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
+    compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
     listWritten(inventoryOf(snapshot, reading), readState(written, reading), converted),
   copyChanges,

@@ -26,7 +26,6 @@ export interface Collection {
   filled: Map<string, number>
   /** For a table, the sorted columns of its primary key and of each unique index. An expression has the empty name. */
   unique?: string[][]
-  isVirtual?: boolean
 }
 
 export interface Inventory {
@@ -185,7 +184,7 @@ function countTables(path: string, scratchTables: readonly string[], gaps: Gap[]
     try {
       // Full-text tables and R-trees keep their content in these shadow tables.
       if (!isVirtual || shadows.has(`${name}_content`) || shadows.has(`${name}_node`))
-        return [{ ...countRows(database, name), isVirtual }]
+        return [countRows(database, name)]
       gaps.push({ ...placeOf('row', name), ...NO_CONTENT })
     } catch (error) {
       gaps.push({
@@ -239,7 +238,7 @@ export function* listFiles(
   }
 }
 
-export function readStart(path: string, length: number): Buffer {
+function readStart(path: string, length: number): Buffer {
   const file = openSync(path, 'r')
   const start = Buffer.alloc(length)
   try {

@@ -48,7 +48,6 @@ import {
   ownEntries,
   queryCounts,
   quoted,
-  readStart,
   seemsDatabase,
   type Table,
   UNREADABLE_DATABASE
@@ -59,9 +58,6 @@ import { compareJsonFiles } from './json-files.ts'
 const BOOKKEEPING = /migrations?(_lock)?$|^(schema|alembic|goose_db|db)_version$|^flyway_|^databasechangelog/i
 /** A replicated class rewrites its rows without changing the values. The round trip of its form tests the values. */
 const REPLICATED = 'replicated/'
-/** Release 0.3.0 did not compare larger JSON files. */
-const LEGACY_JSON_BYTES = 16 * 1024 * 1024
-const LEGACY = 'the release that packed this version did not compare such data'
 const REWRITTEN: Why = { cause: 'scope', reason: 'a replicated class rewrites its entries, so they are only counted' }
 const VARIES: Why = { cause: 'varies', reason: 'the old version changes this data by merely running' }
 
@@ -115,24 +111,12 @@ function findDroppedConstraints(before: Inventory, after: Inventory): Finding[] 
 const findUnread = ({ gaps }: Inventory, table: string): Gap | undefined =>
   gaps.find(({ kind, name, reason }) => kind === 'table' && name === table && reason !== DAMAGED.reason)
 
-const excuseVirtual = (finding: Finding, { collections }: Inventory): Finding =>
-  finding.unit === 'row' && collections.some(({ name, isVirtual }) => isVirtual === true && name === finding.subject)
-    ? excused(finding, LEGACY)
-    : finding
-
-/**
- * Compares the states before and after the upgrade, without comparing any values.
- * @param isLegacy whether the version was packed by release 0.3.0 or earlier
- */
-export function compareCounts(
-  before: Inventory,
-  after: Inventory,
-  isLegacy = false
-): Pick<Outcome, 'findings' | 'gaps'> {
+/** Compares the states before and after the upgrade, without comparing any values. */
+export function compareCounts(before: Inventory, after: Inventory): Pick<Outcome, 'findings' | 'gaps'> {
   const unread = before.collections.flatMap(({ name, unit }) => (unit === 'row' && findUnread(after, name)) || [])
-  const findings = [...findShrunk(before, after, isLegacy), ...findDroppedConstraints(before, after)]
-    .filter(({ unit, subject }) => unit !== 'row' || findUnread(after, subject) === undefined)
-    .map((one) => (isLegacy ? excuseVirtual(one, before) : one))
+  const findings = [...findShrunk(before, after), ...findDroppedConstraints(before, after)].filter(
+    ({ unit, subject }) => unit !== 'row' || findUnread(after, subject) === undefined
+  )
   return { findings, gaps: [...before.gaps, ...unread] }
 }
 
@@ -155,7 +139,7 @@ function hasNewData(before: Inventory, after: Inventory): boolean {
 }
 
 /** Finds the collections that have shrunk in the upgrade, and the columns that have fewer values. */
-function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Finding[] {
+function findShrunk(before: Inventory, after: Inventory): Finding[] {
   const now = byKey(after)
   const grown = countCollections(before, after).filter((one) => (one.after ?? 0) > (one.before ?? 0))
   return before.collections.flatMap((old) => {
@@ -174,7 +158,7 @@ function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Fin
     }
     const finding = findingOf({ kind: 'lost', after: 'upgrade', subject, unit, count, of })
     if (unit === 'file' && next !== undefined)
-      return [isLegacy || hasNewData(before, after) ? excused(finding, 'the new format may need fewer files') : finding]
+      return [hasNewData(before, after) ? excused(finding, 'the new format may need fewer files') : finding]
     const couldHold = (other: Unit) => (unit === 'file' ? of === 1 || other === 'file' : other !== 'file')
     const isMoved = grown.some((other) => {
       const gained = other.after! - (other.before ?? 0)
@@ -328,11 +312,10 @@ function compareDatabase(file: string, before: Inventory, after: Inventory, only
   return joinOutcomes(before.databases.get(file)!.map(compareTable))
 }
 
-function compareTables(before: Inventory, after: Inventory, isLegacy: boolean, onlyLosses: boolean): Outcome {
+function compareTables(before: Inventory, after: Inventory, onlyLosses: boolean): Outcome {
   const files = [...before.databases.keys()]
   const outcome = joinOutcomes(files.map((file) => compareDatabase(file, before, after, onlyLosses)))
-  const findings = outcome.findings.map((one) => (isLegacy ? excuseVirtual(one, before) : one))
-  return { ...outcome, findings: mergeFindings(findings) }
+  return { ...outcome, findings: mergeFindings(outcome.findings) }
 }
 
 /** Collects the entries or files that differ, without keeping more than a few examples. */
@@ -416,17 +399,13 @@ function compareEntries(before: Inventory, after: Inventory): Outcome {
   return tally.outcome
 }
 
-/** Whether release 0.3.0 could read a JSON file. Only a byte order mark can make its first byte a non-ASCII one. */
-const isLegacyJson = (path: string): boolean =>
-  statSync(path).size <= LEGACY_JSON_BYTES && readStart(path, 1)[0]! < 0x80
-
 /** An emptied file does not halt, because a journal or a queue may have any name, and is emptied without a loss. */
 function noteEmptied(finding: Finding, example: string): void {
   finding.emptied = (finding.emptied ?? 0) + 1
   finding.examples = [...new Set([example, ...finding.examples])].slice(0, MAX_EXAMPLES)
 }
 
-function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): Outcome {
+function compareFiles(before: Inventory, after: Inventory): Outcome {
   const tally = new Tally(before, 'file')
   const compareFile = (file: string): void => {
     const [was, now] = [before, after].map(({ directory }) => join(objectFiles(directory), file)) as [string, string]
@@ -442,8 +421,7 @@ function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): O
       const finding = tally.add('changed', groupOf(file), example, [], UNREADABLE)
       if (isEmptied) noteEmptied(finding, example())
       if ([was, now].some(seemsDatabase)) tally.skip(groupOf(file), { ...UNREADABLE_DATABASE, element: CONTENT })
-    } else if (paths.length > 0)
-      tally.add('changed', groupOf(file), example, paths, isLegacy && !isLegacyJson(was) ? LEGACY : undefined)
+    } else if (paths.length > 0) tally.add('changed', groupOf(file), example, paths)
   }
   for (const file of before.files) tally.attempt(groupOf(file), () => compareFile(file))
   return tally.outcome
@@ -458,13 +436,8 @@ export const STORED_UNITS = Object.keys(COMPARISONS) as StoredUnit[]
  * Compares one kind of data in two states of the same version. Additional tables, rows, fields and files are not findings.
  * @param onlyLosses whether to pass over tables and columns that were renamed, and blank values that were filled
  */
-export const compareStates = (
-  before: Inventory,
-  after: Inventory,
-  unit: StoredUnit,
-  isLegacy = false,
-  onlyLosses = false
-): Outcome => COMPARISONS[unit](before, after, isLegacy, onlyLosses)
+export const compareStates = (before: Inventory, after: Inventory, unit: StoredUnit, onlyLosses = false): Outcome =>
+  COMPARISONS[unit](before, after, onlyLosses)
 
 const isSameSubject = (a: Finding, b: Finding): boolean => a.unit === b.unit && a.subject === b.subject
 
@@ -499,7 +472,7 @@ export function combineUnreverted(counted: readonly Finding[], compared: Outcome
 }
 
 /** Turns into gaps those parts of a finding that the old version also causes by merely running, such as expired sessions. */
-export function withoutOwnChanges(finding: Finding, own: readonly Finding[], isLegacy = false): Partial<Outcome> {
+export function withoutOwnChanges(finding: Finding, own: readonly Finding[]): Partial<Outcome> {
   const alike = own.filter((one) => isSameSubject(one, finding))
   const isOpaque = finding.unit === 'file' && alike.some(({ fields }) => fields.length === 0)
   const same = isOpaque ? alike : alike.filter(({ kind }) => kind === finding.kind)
@@ -510,7 +483,7 @@ export function withoutOwnChanges(finding: Finding, own: readonly Finding[], isL
   const gapsIn = (some: string[]) => placesOf({ ...finding, fields: some }).map((place) => ({ ...place, ...VARIES }))
   if (fields.length > 0) return { findings: [{ ...finding, fields }], gaps: varying.length > 0 ? gapsIn(varying) : [] }
   // The old version ran later and for longer, so it has changed about as much by itself.
-  const isLarger = finding.count > 2 * ownCount && (!isLegacy || (finding.kind === 'lost' && !isOpaque))
+  const isLarger = finding.count > 2 * ownCount
   if (same.length === 0 || isLarger) return { findings: [finding] }
   return { gaps: gapsIn(finding.count > ownCount ? [] : varying) }
 }

@@ -12,10 +12,7 @@ import type { RehearsalPlan } from '../../../../node/platform/rehearsal/plan.ts'
 import { rehearseObject } from '../../../../node/platform/rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../../../node/platform/rehearsal/report.ts'
 import inspect from '../../../../node/platform/rehearsal/state/inspection.ts'
-import { CURRENT_RULES } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
-
-const LEGACY = { hasForm: false, changes: [], loses: [] }
 
 const nothing = async (): Promise<void> => undefined
 const fail = () => Promise.reject(new Error('a bug'))
@@ -71,7 +68,7 @@ async function rehearse(faults: Faults, more: Record<string, unknown> = {}): Pro
     }),
     warmInspection: async () => (isUnreadable ? fail() : { run: faults.inspect ?? inspect, kill: nothing })
   }
-  const declared = { ...LEGACY, rules: CURRENT_RULES }
+  const declared = { hasForm: false, changes: [], loses: [] }
   const versions = { old: version(1), next: version(2), rollback: version(3), declared }
   const plan = { host, object: 'Shop', snapshot, work, ...versions, reads: [], writes: [], scope: 'all', ...more }
   return await rehearseObject({ ...(plan as unknown as RehearsalPlan), isIsolated: true }).finally(() =>
@@ -113,11 +110,8 @@ describe("a failed step in a peer's rehearsal", () => {
     assert.match(report.skipped[0]!, /^the stored data, responses, because/)
   })
 
-  it('compares the values if the rollback cannot start in isolation, unless release 0.3.0 packed it', async () => {
+  it('compares the values if the rollback cannot start in isolation', async () => {
     assert.equal((await rehearse({ starts: { 3: callOutward } })).compared.rollback, true)
-    const report = await rehearse({ starts: { 3: callOutward } }, { declared: LEGACY })
-    assert.deepEqual(halts(report), [false])
-    assert.match(report.skipped[0]!, /^the stored values, because the rollback failed/)
   })
 
   it('L24: a failed start has the id that release 0.5.0 gives it, so its acceptance holds on every peer', async () => {
@@ -237,7 +231,7 @@ describe('a rehearsal on a slow host', () => {
   })
 
   it('has time to tell a wrong value from a clock', async () => {
-    assert.ok(halting(await rehearseSlowly(30_000, wrong, { declared: LEGACY })).includes('response'))
+    assert.ok(halting(await rehearseSlowly(30_000, wrong)).includes('response'))
     assert.deepEqual(halting(await rehearseSlowly(30_000, () => performance.now())), [])
   })
 
@@ -250,8 +244,7 @@ describe('a rehearsal on a slow host', () => {
     assert.doesNotMatch(await describeFirst(30_000), /unconfirmed/)
   })
 
-  it('halts for a difference that it could not confirm, unless release 0.3.0 packed the version', async () => {
+  it('halts for a difference that it could not confirm', async () => {
     assert.deepEqual(halts(await rehearseSlowly(65_000, wrong)), [true, true, true])
-    assert.deepEqual(halts(await rehearseSlowly(65_000, wrong, { declared: LEGACY })), [false, false, false])
   })
 })

@@ -11,7 +11,7 @@ import type { RehearsalPlan } from '../../../../../node/platform/rehearsal/plan.
 import { rehearseObject } from '../../../../../node/platform/rehearsal/rehearsal.ts'
 import inspect from '../../../../../node/platform/rehearsal/state/inspection.ts'
 import { objectFiles } from '../../../../../node/platform/rehearsal/state/inventory.ts'
-import { CURRENT_RULES, type ReleaseRules } from '../../../../../src/upgrade/rehearsal-settings.ts'
+import type { ReleaseRules } from '../../../../../src/upgrade/rehearsal-settings.ts'
 import type { Value } from '../../../../../src/versions/author-api.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 
@@ -157,7 +157,6 @@ async function rehearse(release: Release) {
     },
     ...{ reads: [callOf('list')], writes: [callOf('order')], scope: 'all', isIsolated: true },
     declared: {
-      rules: CURRENT_RULES,
       hasForm: false,
       changes: [],
       loses: ['generated/'].slice(0, +isNumbered),

@@ -12,7 +12,6 @@ import { rehearseObject } from '../../../../../node/platform/rehearsal/rehearsal
 import type { RehearsalReport } from '../../../../../node/platform/rehearsal/report.ts'
 import inspect from '../../../../../node/platform/rehearsal/state/inspection.ts'
 import { CallError } from '../../../../../src/errors.ts'
-import { CURRENT_RULES } from '../../../../../src/upgrade/rehearsal-settings.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 
 export interface Invocation extends Pick<HostCall, 'method' | 'version'> {
@@ -77,7 +76,7 @@ export async function rehearse(scenario: Scenario): Promise<RehearsalReport> {
   const read = async ({ method, args }: FleetRequest) => fleet(method, (Encoded.from(args).value as [string])[0])
   const plan = {
     ...{ host, object: 'Files', snapshot, work, old, next, reads, writes: [], scope: 'all', isIsolated: true },
-    declared: { rules: CURRENT_RULES, hasForm: false, changes: [], loses: [], ...scenario.declared },
+    declared: { hasForm: false, changes: [], loses: [], ...scenario.declared },
     fleet: { members: [{ peer: 'me', self: true, reachable: true }], read }
   }
   return await rehearseObject(plan as unknown as RehearsalPlan).finally(() => removeDirectory(work))

@@ -153,14 +153,6 @@ describe('the comparison of pages', () => {
     assert.deepEqual(compare(old, response('<input name=price value=19.99>')).halts, ['input.csrf.name'])
   })
 
-  it('keeps the rules of a version that release 0.3.0 packed', () => {
-    const legacy = { isLegacy: true }
-    const { halts, gaps } = compare(old, form('r', '1999'), legacy)
-    assert.deepEqual([halts, gaps], [[], ['input[]']])
-    assert.deepEqual(compare([response('<p>a</p>')], response('<p class="b">a</p>'), legacy).halts, ['p[]'])
-    assert.deepEqual(compare([response('a')], response('a', 'text/plain'), legacy).halts, [])
-  })
-
   it("masks users' data in the names of controls and operations", async () => {
     const [finding] = compare([response('<input name=zoe value=1>')], response('<input name=zoe>')).findings
     const [named] = await withPublicNames([{ ...finding!, subject: 'POST /form#zoe' }], [])
@@ -249,15 +241,14 @@ describe('the comparison of other responses', () => {
     const process = { connect: async () => connect((server.address() as AddressInfo).port, '127.0.0.1') }
     const target = { process, links: [{ className: 'A', version: 1 }], outwardCalls: () => 0, check: () => undefined }
     const sample = { ...GET, headers: Object.entries({ host: 'a', 'If-None-Match': '"7"' }) }
-    const play = async (isLegacy: boolean) =>
-      (await new Player([], {}, isLegacy).play(target as unknown as Target, [sample])).get(sample)!
-    assert.equal(String((await play(false)).body!.bytes), 'a')
-    const unmodified = await play(false)
+    const play = async () => (await new Player([], {}).play(target as unknown as Target, [sample])).get(sample)!
+    assert.equal(String((await play()).body!.bytes), 'a')
+    const unmodified = await play()
     assert.deepEqual(compare([unmodified], unmodified).gaps, [])
     status = 200
-    assert.deepEqual(compare([await play(false)], unmodified).gaps, ['header'])
+    assert.deepEqual(compare([await play()], unmodified).gaps, ['header'])
     status = 500
-    assert.deepEqual([(await play(false)).status, (await play(true)).status], ['500', '200'])
+    assert.equal((await play()).status, '500')
   })
 })
 

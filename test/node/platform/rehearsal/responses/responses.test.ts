@@ -255,7 +255,7 @@ describe('Q34 a place that varies in one comparison', () => {
   /** @param old the responses of the old version in each of its runs, before and after the writes */
   function judge(old: Record<'reads' | 'rereads', Observation[]>, after: Moment, phase: Phase, now: Observation) {
     const version = { links: [], needs: undefined }
-    const declared = { changes: [], loses: [], rules: 2 }
+    const declared = { changes: [], loses: [] }
     const evidence = new Evidence({ old: version, next: version, rollback: version, declared, isIsolated: true })
     const writes: Round = new Map([[POST, response({})]])
     evidence.old.writes.push(writes)

@@ -49,14 +49,7 @@ describe('the process that compares the states of a rehearsal', () => {
       }
       symlinkSync(outside, join(after, 'uploads'))
       await using inspector = new Inspector({ host, snapshot, work })
-      const { findings } = await inspector.run(
-        'compare',
-        snapshot,
-        join(work, 'state'),
-        'file',
-        { isLegacy: false },
-        false
-      )
+      const { findings } = await inspector.run('compare', snapshot, join(work, 'state'), 'file', {}, false)
       assert.deepEqual(findings.map(summarize), [
         'uploads/: 1 of 1 file went missing after the upgrade and its rollback'
       ])

@@ -88,8 +88,8 @@ describe('the comparison of stored data', () => {
     )
     assert.deepEqual(gaps, [])
   })
-  const compare = (before: Inventory, after: Inventory, isLegacy = false) =>
-    joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, after, unit, isLegacy)))
+  const compare = (before: Inventory, after: Inventory) =>
+    joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, after, unit)))
   const restored = (before: Inventory, after: Inventory) => {
     const { findings, gaps } = compare(before, after)
     assert.deepEqual(gaps, [])
@@ -162,10 +162,9 @@ describe('the comparison of stored data', () => {
     const sql = 'CREATE TABLE t (a, b); INSERT INTO t VALUES (1, NULL);'
     const kept = { 'keys/a': 'a' }
     const before = state({ sql, files: { ...kept, 'keys/b': 'b', 'keys/c': 'c' } })
-    const halts = (after: Parameters<typeof state>[0], isLegacy = false) =>
-      brief(compareCounts(before, state({ sql, files: kept, ...after }), isLegacy).findings)
+    const halts = (after: Parameters<typeof state>[0]) =>
+      brief(compareCounts(before, state({ sql, files: kept, ...after })).findings)
     assert.deepEqual(halts({}), ['lost keys/ 2'])
-    assert.deepEqual(halts({}, true), [])
     for (const after of [
       { files: { 'keys/a': 'abc' } },
       { files: { ...kept, 'keys/all': 'bc' } },
@@ -208,10 +207,9 @@ describe('the comparison of stored data', () => {
     const all = changed('UPDATE bills SET amount = 0')
     assert.partialDeepStrictEqual(withoutOwnChanges(own[0]!, own).gaps, [{ element: 'amount', cause: 'varies' }])
     assert.deepEqual(withoutOwnChanges(all[0]!, own).findings, all)
-    assert.equal(withoutOwnChanges(all[0]!, own, true).findings, undefined)
   })
 
-  it('compares full-text tables and large or marked JSON files, which halt no version of release 0.3.0', () => {
+  it('compares full-text tables and large or marked JSON files', () => {
     const sql = "CREATE VIRTUAL TABLE texts USING fts5(body); INSERT INTO texts VALUES ('a'), ('b');"
     const large = JSON.stringify([{ n: 1 }, { text: 'x'.repeat(17 * 1024 * 1024) }])
     const before = state({ sql, files: { 'large.json': large, 'marked.json': '\ufeff[1]' } })
@@ -225,8 +223,6 @@ describe('the comparison of stored data', () => {
       'changed marked.json 1'
     ])
     assert.deepEqual(brief(compareCounts(before, after).findings), ['lost texts 2'])
-    const legacy = [...compare(before, after, true).findings, ...compareCounts(before, after, true).findings]
-    assert.deepEqual([legacy.length, brief(legacy)], [4, []])
   })
 
   it('lists the files and tables that it leaves out', () => {
