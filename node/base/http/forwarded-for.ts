@@ -1,6 +1,6 @@
 /** Tells a service the address of its client, which it cannot see because the peer opens the connection (SPEC Y26). */
 import { isIP, type Socket } from 'node:net'
-import { without } from './framing.ts'
+import { pairsIn, without } from './framing.ts'
 import type { Headers } from './message.ts'
 
 const NAME = 'X-Forwarded-For'
@@ -14,6 +14,9 @@ const CLAIMS = [
   ...['x-real-ip', 'x_real_ip', 'x-real_ip', 'x_real-ip'],
   ...['client-ip', 'client_ip', 'forwarded']
 ]
+const HAS_CLAIM = new RegExp(`\r\n(?:${CLAIMS.join('|')}):`, 'i')
+/** After a quote that is not closed, an appended element would be read as a part of the client's own. */
+const CLOSED_QUOTES = /^[^"\\]*(?:"[^"\\]*"[^"\\]*)*$/
 
 /** Returns a client's IP address as frameworks parse it, or undefined for a Unix socket. */
 export const clientAddressOf = ({ remoteAddress }: Pick<Socket, 'remoteAddress'>): string | undefined =>
@@ -23,6 +26,25 @@ export const clientAddressOf = ({ remoteAddress }: Pick<Socket, 'remoteAddress'>
 export function addForwardedFor(head: string, address: string | undefined): string {
   if (address === undefined || IN_HEAD.test(head)) return head
   return `${head.slice(0, -2)}${NAME}: ${address}\r\n\r\n`
+}
+
+/** A reverse proxy on this host has the last word on the client's address. */
+const isLocal = (address: string): boolean => address === '::1' || address.startsWith('127.')
+
+/**
+ * Ends each list of addresses that another host has sent with the address of that host, which may be a client or a load balancer.
+ * Each list becomes one line, because frameworks disagree on which line counts. A header that is no list is removed.
+ */
+export function appendForwardedFor(head: string, address: string | undefined): string {
+  if (address === undefined || isLocal(address) || !HAS_CLAIM.test(head)) return head
+  const headers = pairsIn(head).filter(([, value]) => value !== '')
+  const listOf = (name: string): string[] =>
+    headers.filter(([one]) => one.toLowerCase() === name).map(([, value]) => value)
+  const addresses = [...listOf('x-forwarded-for'), address]
+  const elements = listOf('forwarded').filter((value) => CLOSED_QUOTES.test(value))
+  const own = isIP(address) === 6 ? `for="[${address}]"` : `for=${address}`
+  const forwarded = elements.length === 0 ? '' : `Forwarded: ${[...elements, own].join(', ')}\r\n`
+  return `${without(head, CLAIMS).slice(0, -2)}${forwarded}${NAME}: ${addresses.join(', ')}\r\n\r\n`
 }
 
 /** Replaces whatever a client claims about its address. */

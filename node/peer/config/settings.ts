@@ -412,7 +412,7 @@ export const configurationSchema = z.strictObject({
       value: 'SERVICE|WHERE',
       about:
         "service or address of a --proxy that clients reach directly; X-Forwarded-For is set to the client's address, and Forwarded, X-Real-IP and Client-IP are removed",
-      otherwise: 'the header is added for an application if it is missing'
+      otherwise: 'the address of a connection from another host is appended'
     }),
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',

@@ -8,7 +8,12 @@ import { Socket } from 'node:net'
 import { CallError } from '../../../src/errors.ts'
 import { ClientPauses } from '../../base/http/client-pauses.ts'
 import { type Connection, readFrom } from '../../base/http/connection.ts'
-import { addForwardedFor, clientAddressOf, overwriteForwardedFor } from '../../base/http/forwarded-for.ts'
+import {
+  addForwardedFor,
+  appendForwardedFor,
+  clientAddressOf,
+  overwriteForwardedFor
+} from '../../base/http/forwarded-for.ts'
 import {
   type ForeignProtocol,
   FramingError,
@@ -416,7 +421,8 @@ export class ProxyConnection implements PassedRequest {
     }
     this.#unread = this.#unread.subarray(length)
     if (this.#listener.overwritesForwardedFor) head.text = overwriteForwardedFor(head.text, this.#address)
-    else if (route.addsForwardedFor === true) head.text = addForwardedFor(head.text, this.#address)
+    else head.text = appendForwardedFor(head.text, this.#address)
+    if (route.addsForwardedFor === true) head.text = addForwardedFor(head.text, this.#address)
     if (route.by === 'calls') return this.#begin(this.#listener.calledService(route.peer), head, turn)
     this.#begin(route.service, head, turn, joinTaps(this.#listener.tap?.(head), route.service.tap?.(head)))
   }

@@ -1,6 +1,11 @@
 /** Tests the form in which a service learns the address of its client (SPEC Y26). */
 import assert from 'node:assert/strict'
-import { clientAddressOf, overwriteForwardedFor, withForwardedFor } from '../../../../node/base/http/forwarded-for.ts'
+import {
+  appendForwardedFor,
+  clientAddressOf,
+  overwriteForwardedFor,
+  withForwardedFor
+} from '../../../../node/base/http/forwarded-for.ts'
 
 describe("a client's address", () => {
   it('has neither the prefix of a mapped address nor a zone', () => {
@@ -9,6 +14,30 @@ describe("a client's address", () => {
       addresses.map((remoteAddress) => clientAddressOf({ remoteAddress })),
       ['192.0.2.1', '192.0.2.1', 'fe80::1', '::ffff:1:2', undefined]
     )
+  })
+
+  const head = (...lines: string[]): string => ['GET / HTTP/1.1', 'Host: shop', ...lines, '', ''].join('\r\n')
+
+  it('ends every list that another host has sent, and replaces every other claim', () => {
+    const pass = (...lines: string[]): string => appendForwardedFor(head(...lines), '192.0.2.7')
+    assert.equal(pass('Accept: */*'), head('Accept: */*'))
+    assert.equal(
+      pass('x-forwarded-for: 10.0.0.1', 'Accept: */*', 'X-Forwarded-For: 10.0.0.2', 'X-Forwarded-For:'),
+      head('Accept: */*', 'X-Forwarded-For: 10.0.0.1, 10.0.0.2, 192.0.2.7')
+    )
+    for (const name of ['X-Real-IP', 'X_Real_IP', 'Client-IP', 'X_Forwarded_For'])
+      assert.equal(pass(`${name}: 10.0.0.1`), head('X-Forwarded-For: 192.0.2.7'), name)
+    assert.equal(pass('Forwarded: for=10.0.0.1;by="'), head('X-Forwarded-For: 192.0.2.7'))
+    assert.equal(
+      appendForwardedFor(head('Forwarded: for="10.0.0.1";proto=https'), '2001:db8::7'),
+      head('Forwarded: for="10.0.0.1";proto=https, for="[2001:db8::7]"', 'X-Forwarded-For: 2001:db8::7')
+    )
+  })
+
+  it('is taken from a reverse proxy on loopback or on a Unix socket', () => {
+    const proxied = head('X-Forwarded-For: 10.0.0.1', 'X-Real-IP: 10.0.0.1')
+    for (const address of ['127.0.0.1', '127.8.0.2', '::1', undefined])
+      assert.equal(appendForwardedFor(proxied, address), proxied)
   })
 
   it('is removed without a replacement if a direct client uses a Unix socket', () => {
