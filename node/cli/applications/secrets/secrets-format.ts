@@ -80,10 +80,12 @@ class DotenvText {
     return this.#findReference(value) ?? { value }
   }
 
-  /** A generated password may have a "$" too, so a name without braces counts only if the file sets it. */
+  /** A generated password may have a "$" too, so a name without braces counts only if the file sets it, or if it is the whole value. */
   #findReference(value: string): { fault: string } | undefined {
+    if (/\$\(.*\)|`.*`/s.test(value)) return { fault: 'has a command, which a host does not run' }
     const refers =
-      /\$\{\w+[}:-]/.test(value) || [...value.matchAll(/\$(\w+)/g)].some(([, name]) => this.#names.has(name))
+      /\$\{\w+[}:-]|^\$[A-Z_][A-Z\d_]*$/.test(value) ||
+      [...value.matchAll(/\$(\w+)/g)].some(([, name]) => this.#names.has(name))
     return refers ? { fault: 'refers to another variable, which a host does not expand' } : undefined
   }
 }

@@ -6,6 +6,7 @@ import { formatVariables, parseVariables } from '../../../../../node/library/pro
 const ALIKE = [
   '\u{feff}export A = b c \r\n\r\n# D="\r\n; note\r\nE=\r\n',
   "A='x # \\n $B \"'\nB=pa$word=",
+  "A='$(cat file)'\nB=k)9$(x",
   'A="first\nsecond #"\rB=it\'s'
 ]
 const DIFFERENT: [written: string, dotenv: string][] = [
@@ -28,6 +29,10 @@ const UNCERTAIN = [
   'a#b',
   `\${HOME}/x`,
   '"$FIRST"',
+  '$FROM_THE_SHELL',
+  '$(cat ../signing.key)',
+  '"key-$(op read op://shop/key)"',
+  '"`cat signing.key`"',
   '"a\\tb"',
   '`a`',
   '“a”'
