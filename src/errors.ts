@@ -526,6 +526,7 @@ export const USAGE_KINDS = {
   IncompleteCheckout: 'A submodule is not checked out.',
   CannotShip: 'A file of the release cannot be read, or the release has no files.',
   SecretInRelease: 'The release would carry a secret to every peer.',
+  UntrackedFiles: 'The release would have files that git does not track, and that are neither included nor built.',
   SecretsDiffer: 'The hosts do not all have the same file of secrets.',
   WrongPlatform: 'The native code or the command does not fit the system of a host.',
   CodeUnavailable: 'The code of an earlier version is needed, but is not at hand.',

@@ -20,14 +20,15 @@ function goOnWithoutList(error: unknown): string {
   return ''
 }
 
-/**
- * Call this before the build.
- * @returns a function that tells whether only builds have changed these paths of the application, and remembers them
- */
-export async function watchBuild(
-  { top, directory }: Checkout,
-  commit: string
-): Promise<(paths: readonly string[]) => Promise<boolean>> {
+export interface WatchedBuild {
+  /** Whether this build or an earlier one has created a file of the application. */
+  hasCreated(path: string): boolean
+  /** Returns whether only builds of this commit have changed these paths of the application, and remembers them. */
+  claim(paths: readonly string[]): Promise<boolean>
+}
+
+/** Call this before the build. @param commit empty in a repository that has none yet */
+export async function watchBuild({ top, directory }: Checkout, commit: string): Promise<WatchedBuild> {
   const startedAt = Date.now()
   const changedAt = (path: string) => lstatSync(join(directory, path), { throwIfNoEntry: false })?.ctimeMs
   const status = ['status', '--porcelain', '-z', '--no-renames', '--untracked-files=normal', '--', '.']
@@ -47,9 +48,11 @@ export async function watchBuild(
     // Git can be told to overlook an edit, and another commit may have had another build, so the file must have been written since.
     return (changedAt(path) ?? startedAt) >= startedAt
   }
-  return async (paths) => {
+  const hasCreated = (path: string): boolean => leftByBuild.has(path) || isOfBuild(path)
+  const claim = async (paths: readonly string[]): Promise<boolean> => {
     const built = paths.filter(isOfBuild)
     if (built.length > 0) await writeFile(list, [commit, ...built.map(toField)].join('\0')).catch(goOnWithoutList)
     return built.length === paths.length
   }
+  return { hasCreated, claim }
 }

@@ -1,8 +1,8 @@
 /** Builds an application, and turns its directory into the files and the description of a release. It needs no fleet. */
 import { existsSync } from 'node:fs'
 import { isAbsolute, join, normalize } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
-import { shortenAtWord } from '../../../src/format.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { formatSome, shortenAtWord } from '../../../src/format.ts'
 import type { RemedyStep } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import { findNeededPrograms } from '../../base/os/shell-line.ts'
@@ -46,6 +46,7 @@ export interface ReleaseContents {
 
 const SHORT_HASH = 7
 const MAX_SUBJECT = 200
+const MAX_NAMED_FILES = 10
 
 export const shortCommit = (commit: string): string => commit.slice(0, SHORT_HASH)
 
@@ -102,6 +103,15 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
     }
 }
 
+/** A file that merely lies in the checkout may be anything, such as a dump of the production database. */
+function refuseUntracked(paths: readonly string[]): void {
+  if (paths.length === 0) return
+  const problem = `every peer and watcher would get files that git does not track: ${formatSome(paths, MAX_NAMED_FILES)}`
+  throw new UsageRefusal('UntrackedFiles', problem, {
+    fix: 'move them away or list them in .gitignore. To ship a file, run "git add" for it, or list it in "include"'
+  })
+}
+
 /** @param previous undefined for the first release of a service */
 export async function buildContents(
   service: ServiceFile,
@@ -111,15 +121,18 @@ export async function buildContents(
   const { directory, settings } = service
   const checkout = await Checkout.find(directory)
   const commit = await checkout?.readCommit()
-  const areOfBuild = commit && settings.build !== undefined ? await watchBuild(checkout!, commit.hash) : undefined
+  const build = checkout && settings.build !== undefined ? await watchBuild(checkout, commit?.hash ?? '') : undefined
   if (settings.build !== undefined) await runBuild(settings.build, directory, chooseBuildPath(service), output)
   output.begin?.('reading the files')
   const shipped = await collectFiles(service, checkout, commit?.hash)
+  const hasUncommitted = shipped.uncommitted.length > 0
+  // The build's files are remembered before a refusal, because the next build finds them in the work tree.
+  const isAllOfBuild = await build?.claim(commit === undefined ? shipped.untracked : shipped.uncommitted)
+  const isChangedByBuild = hasUncommitted && isAllOfBuild ? true : undefined
+  refuseUntracked(shipped.untracked.filter((path) => build?.hasCreated(path) !== true))
   checkCommands(service, shipped.files)
   const initial = await packInitialFiles(shipped.initial, checkout, previous)
   const files = [...initial.files, ...shipped.files]
-  const hasUncommitted = shipped.uncommitted.length > 0
-  const isChangedByBuild = hasUncommitted && (await areOfBuild?.(shipped.uncommitted)) ? true : undefined
   const sha256 = hashFiles(files)
   const description = describe(commit, hasUncommitted, sha256)
   const recent = commit && (await describeRecentChanges(checkout!, commit.hash))

@@ -43,6 +43,7 @@ import {
 import { listDroppedData } from './removed-entries.ts'
 import { listScratch, listWorkers, markDirectories, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
+import { refuseSecretVariables } from './shipped-variables.ts'
 import { describeSuperseded, listSuperseded } from './superseded-releases.ts'
 
 /** What applies to one release only. */
@@ -276,6 +277,7 @@ export async function planRelease(
   options: ReleaseOptions,
   output: BuildOutput
 ): Promise<Release> {
+  refuseSecretVariables(service)
   const { settings } = service
   const history = new ReleaseHistory(fleet, settings.name)
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)

@@ -38,7 +38,6 @@ import { hideUrlPasswords } from '../../../src/url-passwords.ts'
 import { parseYamlFile, readYamlBytes, type YamlFile } from '../../base/encoding/yaml-file.ts'
 import { unreadable } from '../../base/os/system-errors.ts'
 import { isFile, SYSTEM } from '../pack/programs/file-trees.ts'
-import { checkPlaceholders } from './rehearsal-variables.ts'
 
 export const SERVICE_FILE = 'upstart-service.yaml'
 const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.yml']
@@ -204,7 +203,6 @@ const duration = z
   .refine((text) => (parseDuration(text) ?? 0) > 0, `this is not a duration; write ${DURATION_FORM}`)
 const program = objectProgramSchema.shape
 const application = shapeOf(SETTABLE_KEYS)
-const rehearsalVariables = application.rehearsalVariables.unwrap().superRefine(checkPlaceholders).optional()
 const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE =
   'let the service keep its data below its working directory, and write a relative path, or use "volumes"'
@@ -261,7 +259,7 @@ const orderedKeys = {
   build: line('npm ci').optional().describe('A shell line that `deploy` runs on the deploying machine first.'),
   node: application.node,
   include: list(innerPath(COPY_INSIDE)).describe(
-    'Paths or glob patterns to ship although git ignores them, such as the output of `build`.'
+    'Paths or glob patterns to ship although git does not track them, such as the output of `build`.'
   ),
   exclude: list(
     z
@@ -304,6 +302,9 @@ const orderedKeys = {
       'Prefixes of request paths, each with a shipped directory. If the service lacks a file, the peer sends that of the running, the next or a recent release.'
     ),
   variables: application.variables,
+  publicVariables: list(variableNameSchema).describe(
+    'The names of variables that look like secrets, but whose values anybody may read.'
+  ),
   secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })
     .optional()
     .describe('An environment `file` on each host, and the `names` that it must set.'),
@@ -338,7 +339,7 @@ const orderedKeys = {
       mapping({
         peers: rehearsing.optional(),
         limit: withFractions(duration.optional()),
-        variables: rehearsalVariables
+        variables: application.rehearsalVariables.unwrap().optional()
       })
     ])
     .optional()
@@ -440,7 +441,7 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
 
 type WrittenSettings = z.infer<typeof serviceSchema>
 
-export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs' | 'rehearse'> & {
+export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs' | 'rehearse' | 'publicVariables'> & {
   rehearse?:
     | z.infer<typeof rehearsing>
     | { peers?: z.infer<typeof rehearsing> | undefined; limit?: string | undefined }
@@ -456,21 +457,23 @@ export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs' | 'rehearse
 }
 
 /** The variables are a key of the application, because a first release has no settings for rehearsals. */
-function splitRehearse({ rehearse }: WrittenSettings): Pick<ServiceSettings, 'rehearse' | 'rehearsalVariables'> {
+function splitRehearse(
+  rehearse: WrittenSettings['rehearse']
+): Pick<ServiceSettings, 'rehearse' | 'rehearsalVariables'> {
   if (typeof rehearse !== 'object') return {}
   const { variables = {}, ...others } = rehearse
   return { rehearse: others, ...(Object.keys(variables).length > 0 && { rehearsalVariables: variables }) }
 }
 
 /** Separates the forms that only `deploy` reads from those that peers of all releases know. The order of the keys stays. */
-function toSettings(written: WrittenSettings): ServiceSettings {
+function toSettings({ publicVariables: _, ...written }: WrittenSettings): ServiceSettings {
   const dataFiles = written.data.filter((entry) => typeof entry !== 'string').map(pathOf)
   const { network, files } = written.needs ?? {}
   return {
     ...(written as ServiceSettings),
     data: written.data.map(pathOf),
     ...(dataFiles.length > 0 && { dataFiles }),
-    ...splitRehearse(written),
+    ...splitRehearse(written.rehearse),
     ...(network === false && { needs: files && { files }, isOffline: true })
   }
 }
@@ -498,6 +501,8 @@ export interface ServiceFile {
   /** The absolute path of the application's directory. */
   directory: string
   settings: ServiceSettings
+  /** This is no setting, because it changes nothing in a release. */
+  publicVariables: readonly string[]
   /** Returns the file, line and column of a key, for error messages. */
   placeOf(key: keyof ServiceSettings): string
   /** The values that YAML probably reads differently than their author meant. */
@@ -586,6 +591,7 @@ function parseSettings(path: string, bytes: Buffer): ServiceFile {
       path,
       directory: resolve(dirname(path)),
       settings: toSettings(parsed.data),
+      publicVariables: parsed.data.publicVariables,
       placeOf: (key) => read.placeOf(writtenNameOf(key).split('.')),
       warnings: read.warnings
     }

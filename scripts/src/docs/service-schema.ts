@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { serviceSchema } from '../../../node/authoring/application/service-file.ts'
 
-const LISTS = ['include', 'exclude', 'data', 'scratch', 'names']
+const LISTS = ['include', 'exclude', 'data', 'scratch', 'names', 'publicVariables']
 
 export function serviceSchemaFile(): string {
   const schema = z.toJSONSchema(serviceSchema, {

@@ -26,23 +26,6 @@ describe('the settings for rehearsals in a service file', () => {
     checkPeerFeatures(parse('{ variables: {} }'), hostsOf('0.9.0'))
   })
 
-  it('U31: a value that may be a real secret is refused, and is not quoted', () => {
-    const secrets = [
-      'DB_PASSWORD: hunter2',
-      'API_KEY: hunter2',
-      'CACHE: "redis://:hunter2@cache"',
-      'DSN: host=db password=hunter2',
-      'DSN: "postgres://rehearsal:hunter2@db/rehearsal"'
-    ]
-    for (const entry of secrets)
-      assert.throws(
-        () => parse(`{ variables: { ${entry} } }`),
-        { message: /^(?!.*hunter2)file:4:\d+: rehearse\.variables\.\w+: this may be a real secret/ },
-        entry
-      )
-    parse('{ variables: { API_KEY: key-for-rehearsal, DB_PASSWORD: "", BYPASS_CACHE: true, A: "db://a:rehearsal@b" } }')
-  })
-
   it('U30: a duration may have a fraction, which the peers get as a whole number', () => {
     const database = 'migrateOnce: x\nvariables: { URL: x }\ndatabase: { postgres: URL, lockLimit: 2.5s }'
     const { settings } = parse(`{ limit: 1.5m }\nstartsWithin: 0.5h\nstopsWithin: 60s\n${database}`)

@@ -74,7 +74,7 @@ describe('a release and its commit', () => {
     app.git('update-index', '--skip-worktree', 'b')
     app.write({ a: '2', b: '2', staged: '', 'new/one': '' })
     app.write(Object.fromEntries(Array.from({ length: 11 }, (_, index) => [`dump/${index}`, ''])))
-    app.git('add', 'staged')
+    app.git('add', 'staged', 'new', 'dump')
     chmodSync(app.path('run.sh'), 0o755)
     for (const name of ['gone', 'link']) rmSync(app.path(name))
     symlinkSync('c', app.path('link'))
@@ -83,6 +83,22 @@ describe('a release and its commit', () => {
       'shipped, but not in the commit: dump/ (11 files), new/one, staged',
       'committed, but missing from this directory and from the release: gone'
     )
+  })
+
+  it('U31: it refuses a file that is neither tracked, included nor built', async () => {
+    commit({ [FILE]: `${BASE}build: touch stamp\ninclude: [vendor]\nexclude: [notes]\n`, '.gitignore': 'ignored' })
+    app.write({ 'dump.sql': 'rows', 'vendor/a.js': '', notes: '', ignored: '' })
+    symlinkSync('server.js', app.path('link'))
+    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /does not track: dump\.sql, link\b/ })
+    for (const name of ['dump.sql', 'link']) rmSync(app.path(name))
+    assert.deepEqual(list(await build()), ['.gitignore', 'stamp', 'vendor/a.js'])
+  })
+
+  it('U31: a repository without a commit ships only what git has been given, and the service file', async () => {
+    whole.git('init', '--quiet')
+    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /does not track: server\.js\b/ })
+    app.git('add', 'server.js')
+    assert.equal(read(await build(), FILE), BASE)
   })
 
   it('U31: an edit of the service file counts although the file is not shipped', async () => {
@@ -142,7 +158,7 @@ describe('a release and its commit', () => {
       whole.write({ '.gitignore': bytes })
       commit()
       app.write({ 'db/dump.sql': '', 'db/schema.sql': '', 'local/a': '', 'lib/local/a': '' })
-      assert.deepEqual(list(await build()), ['db/schema.sql', 'lib/local/a'])
+      await assert.rejects(build(), /does not track: db\/schema\.sql, lib\/local\/a;/)
     })
 
   it("U31: the clone's own excludes hide only files that are not committed", async () => {
@@ -180,6 +196,8 @@ describe('a release and its commit', () => {
       ['common/a.py', 'node_modules/billing/dist/a.js', 'settings.py']
     )
     whole.write({ 'common/a.py': 'edited', 'billing/new.js': '' })
+    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /: node_modules\/billing\/new\.js/ })
+    whole.git('add', 'billing/new.js')
     await assertDiffers(
       'shipped with uncommitted changes: common/a.py',
       'shipped, but not in the commit: node_modules/billing/new.js'

@@ -32,7 +32,7 @@ describe('the contents of a release', () => {
       type === 'directory' || path === FILE || path === 'server.js' ? [] : path
     )
 
-  it('U31: it has the files that git does not ignore, plus "include", minus "exclude"', async () => {
+  it('U31: it has the files that git tracks, plus "include", minus "exclude"', async () => {
     app.commit('first', {
       [FILE]: `${BASE}build: mkdir -p out/lib && echo x > out/lib/a.js && echo x > out/lib/a.map
 include: [out/lib]\nexclude: ['*.map', /docs]`,
@@ -41,7 +41,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
       'src/docs/a.md': '',
       'gone.js': ''
     })
-    app.write({ 'new file.js': '', ignored: '', 'out/other.js': '' })
+    app.write({ 'new file.js': '', ignored: '', 'out/other.js': '' }).git('add', 'new file.js')
     rmSync(app.path('gone.js'))
     assert.deepEqual(await shipped(), ['.gitignore', 'new file.js', 'out/lib/a.js', 'src/docs/a.md'])
   })
@@ -186,7 +186,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     app.commit('first', { [FILE]: `${BASE}build: touch built\ninclude: [built]\ndata: [db]`, db: 'old' })
     app.write({ db: 'new', 'debug.log': '' })
     assert.equal((await build()).hasUncommitted, false)
-    app.write({ 'new.js': '' })
+    app.write({ 'new.js': '' }).git('add', 'new.js')
     assert.equal((await build()).hasUncommitted, true)
   })
 

@@ -291,7 +291,7 @@ describe('the promotion of a release', function () {
       const change = { [`change-${at}`]: `${at}\n` }
       if (what === 'branch') app.git('checkout', '--quiet', 'idea')
       if (['commit', 'branch', 'hotfix'].includes(what)) app.commit(what, change)
-      if (what === 'stage edits') app.write(change)
+      if (what === 'stage edits') app.write(change).git('add', '--all')
       if (what === 'merge') app.git('merge', '--quiet', '--no-edit', 'idea')
       if (what === 'squash') {
         app.git('merge', '--quiet', '--squash', 'idea')
