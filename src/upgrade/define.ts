@@ -182,7 +182,7 @@ export interface ReplacingClass {
   /**
    * The peers that rehearse the upgrade on their own data before they commit to it, and optionally the time limit, such as
    * `{ peers: 'all', limit: '10m' }`.
-   * @default 'canaries' for a version from `deploy` or `pack --strict`, with a limit of 5 minutes
+   * @default 'canaries', with a limit of 5 minutes
    */
   rehearse?: RehearsingPeers | { peers?: RehearsingPeers; limit?: string }
   new?: never

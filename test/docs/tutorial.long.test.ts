@@ -39,7 +39,7 @@ describe(PAGE, function () {
     const path = join(reader.directory, 'notes/v2/upgrade.ts')
     const object = "       object: './notes.ts',"
     await writeFile(path, changed(await readFile(path, 'utf8'), `${object}\n+      spec: './notes-spec.ts',`))
-    const command = 'upstart check notes/v2 --parent notes/v1.upgrade --strict --effort short'
+    const command = 'upstart check notes/v2 --parent notes/v1.upgrade --effort short'
     const { code, text } = await shell(command, reader.directory, reader.environment)
     assert.equal(code, 0, text)
     assert.match(text, /^put@1 +mutator +direct +delegated/m)

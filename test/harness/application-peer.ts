@@ -87,7 +87,8 @@ export class ApplicationPeer {
   async pack(command: readonly string[], application: ApplicationFields): Promise<void> {
     const version = ++this.#version
     const object = { command, directory: './application', http: true, listen: 'port', application }
-    const later = version === 1 ? '' : "past: 'subtype', schedule: { when: immediately(), constraints: [] }"
+    const later =
+      version === 1 ? '' : "past: 'subtype', rehearse: 'none', schedule: { when: immediately(), constraints: [] }"
     const definition = `import { defineUpgrade, immediately } from 'upstart-peer'
 export default defineUpgrade({ version: ${version}, description: '', classes: { App: { object: ${JSON.stringify(object)}, ${later} } } })`
     await writeFile(join(this.directory, 'upgrade/upgrade.ts'), definition)

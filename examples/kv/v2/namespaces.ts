@@ -118,7 +118,7 @@ export abstract class Namespaces {
     const space = spaceOf(within)
     const pages = (page: PageQuery): Promise<Page<Entry2>>[] => askMembers(this.context, 'KV2', 'page', [space, page])
     const found = await collect(
-      { prefix: within + (query.prefix ?? ''), after: query.after && within + query.after, limit: query.limit },
+      { prefix: within + (query.prefix ?? ''), after: within + (query.after ?? ''), limit: query.limit },
       pages,
       (cell) => this.look(cell),
       hasValue,

@@ -11,6 +11,8 @@ export default defineUpgrade({
       future: './future-kv2.ts',
       past: './past-kv.ts',
       spec: './spec.ts',
+      // Members use these methods to fill each other. Their results show whether a member has joined the new namespaces yet.
+      changes: ['page', 'adopt', 'join'],
       schedule: { when: immediately(), constraints: [rolling({ by: 'group', unavailable: 1 })] }
     }
   }

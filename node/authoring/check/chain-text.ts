@@ -1,6 +1,6 @@
 /**
  * Formats the report of the specification-free check. The report says what was compared and what was not. A finding
- * with the severity `broken` always fails the check, whereas a difference or a crash of the check fails it only with `--strict`. If
+ * with the severity `broken` always fails the check, whereas a difference or a crash of the check fails it unless `--no-strict` is set. If
  * the check does not fail, the verdict is inconclusive when there is any finding, or a class for which nothing was compared.
  */
 
@@ -153,12 +153,8 @@ export function verdictText(
     reports.flatMap(({ findings }) => findings).filter((one) => one.severity === severity).length
   const unchecked = reports.filter(({ className, compared }) => compared === 0 && !specified(className))
   const open = [
-    ...(count('different') === 0
-      ? []
-      : [
-          `${formatCount(count('different'), 'difference')} that callers can notice (--strict treats this as a failure)`
-        ]),
-    ...(count('unchecked') === 0 ? [] : ['the check could not run (--strict treats this as a failure)']),
+    ...(count('different') === 0 ? [] : [`${formatCount(count('different'), 'difference')} that callers can notice`]),
+    ...(count('unchecked') === 0 ? [] : ['the check could not run']),
     ...(count('warning') === 0 ? [] : [formatCount(count('warning'), 'warning')]),
     ...(unchecked.length === 0
       ? []

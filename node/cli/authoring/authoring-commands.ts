@@ -22,9 +22,9 @@ import type { WrittenOptions } from './init-names.ts'
 import type { PackOptions } from './pack.ts'
 import type { UndoOptions } from './undo.ts'
 
-const STRICT_OPTION = [
-  '--strict',
-  'also fail if callers can notice a change that upgrade.ts does not list under "changes"'
+const NO_STRICT_OPTION = [
+  '--no-strict',
+  'only warn if callers can notice a change that upgrade.ts does not list under "changes"'
 ] as const
 const RETIRED_OPTION = [
   '--retired <version>',
@@ -225,7 +225,7 @@ export const packCommand = defineCommand<PackOptions>({
   examples: {
     'pack shop/v1 --sign alice -o v1.upgrade': 'pack and sign the first version',
     'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'pack the next version and sign it with two keys',
-    'pack shop/v2 --parent v1.upgrade --strict': 'refuse any undeclared change that callers can notice'
+    'pack shop/v2 --parent v1.upgrade --require-undo': 'refuse a version that cannot be rolled back'
   },
   answer: {
     path: '',
@@ -236,10 +236,10 @@ export const packCommand = defineCommand<PackOptions>({
     bundle: '`length`, number of `pieces`, `sha256`',
     contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
     signatures: '',
-    checked: 'what the short check against the specifications covered, or null',
+    checked: 'what the check against the specifications covered, or null',
     chains: CHAINS,
     rollback: 'whether `upstart undo` can roll the version back',
-    hints: 'possible problems that the short check found',
+    hints: 'possible problems that the check found',
     warnings: '',
     typeErrors: 'errors from the TypeScript compiler of your project; null if types were not checked',
     schedules: 'faults that the schedules do not detect, and the labels that they use'
@@ -262,17 +262,14 @@ export const packCommand = defineCommand<PackOptions>({
         '--no-check',
         'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
       )
-      .option(...STRICT_OPTION)
+      .addOption(new Option('--strict').hideHelp())
+      .option(...NO_STRICT_OPTION)
       .addOption(
-        new Option(
-          '--effort <effort>',
-          'effort of the check: short, normal or long (default: normal with --strict, otherwise short)'
-        ).env('UPSTART_EFFORT')
+        new Option('--effort <effort>', 'effort of the check: short, normal or long')
+          .default('normal')
+          .env('UPSTART_EFFORT')
       )
-      .option(
-        '--rehearse',
-        'make peers rehearse the upgrade on their own data before they commit to it (implied by --strict)'
-      )
+      .addOption(new Option('--rehearse').hideHelp())
       .option(...RETIRED_OPTION, wholeNumber)
       .option('--no-undo', 'do not pack a rollback for "upstart undo"; this roughly halves the size of the bundle')
       .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
@@ -330,7 +327,6 @@ export const checkCommand = defineCommand<CheckOptions>({
     'test that an upgrade and its rollback are invisible to callers, and test the code against its specification if it has one',
   examples: {
     'check shop/v2 --parent v1.upgrade': 'run the default check, which takes about ten seconds',
-    'check shop/v2 --parent v1.upgrade --strict': 'in CI, also fail on a change that is not declared',
     'check shop/v2 --parent v1.upgrade --effort long --html report.html':
       'run a thorough check, which takes minutes, and write an HTML report',
     'check shop/v2 --parent v1.upgrade --replay 5eb76580': 'replay a history that failed, step by step'
@@ -356,7 +352,8 @@ export const checkCommand = defineCommand<CheckOptions>({
         wholeNumber
       )
       .option('--seed <n>', 'seed for the random histories', '1')
-      .option(...STRICT_OPTION)
+      .addOption(new Option('--strict').hideHelp())
+      .option(...NO_STRICT_OPTION)
       .option(...RETIRED_OPTION, wholeNumber)
       .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')
       .option('--replay <id>', 'replay one history that failed, and show each step')

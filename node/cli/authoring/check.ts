@@ -30,6 +30,7 @@ export interface CheckOptions {
   suggest?: boolean
   html?: string
   replay?: string
+  /** @default true */
   strict?: boolean
   retired?: number | undefined
 }
@@ -122,7 +123,7 @@ export function checkPacked(
   )
 }
 
-const COULD_NOT_RUN = 'the check could not run, which --strict treats as a failure; to go on without it, omit --strict'
+const COULD_NOT_RUN = 'the check could not run; to go on without it, pass --no-strict'
 
 /** Summarizes the check of the packed upgrade. `verdict` is undefined if the checks against the specifications decide the result. */
 async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly ClassReport[], isStrict: boolean) {
@@ -164,7 +165,7 @@ export async function checkCommand(source: string, options: CheckOptions, termin
   const chains = await withTrialPack(source, options.parent ?? [], options.retired, (finished) =>
     checkPacked(finished, options, terminal)
   )
-  const packed = await chainOutcome(chains, there, options.strict === true)
+  const packed = await chainOutcome(chains, there, options.strict !== false)
   const wrong = [...new Set([...reports.filter(isWrong).map((one) => one.becomes), ...packed.wrong])]
   const added = plan.added.map((name) => `${name} is new in version ${plan.version}: nothing to compare it with`)
   const ok = wrong.length === 0 && !packed.isBlocked

@@ -30,9 +30,9 @@ export interface PackOptions extends SigningOptions {
   parent?: string[]
   rival?: string[]
   check: boolean
+  /** @default true, unless the check is skipped */
   strict?: boolean
-  rehearse?: boolean
-  effort?: string | undefined
+  effort: string
   retired?: number | undefined
   undo: boolean
   requireUndo?: boolean
@@ -41,10 +41,6 @@ export interface PackOptions extends SigningOptions {
   out?: string
 }
 
-/** `--strict` guards a release, so it gets the default effort of `upstart check`. */
-export const effortOf = ({ effort, strict }: Pick<PackOptions, 'effort' | 'strict'>): string =>
-  effort ?? (strict === true ? 'normal' : 'short')
-
 /**
  * Runs the check against the specifications.
  * @returns A summary of the check and its hints, or undefined if no class has a specification.
@@ -52,12 +48,12 @@ export const effortOf = ({ effort, strict }: Pick<PackOptions, 'effort' | 'stric
  */
 async function checkBeforePacking(
   source: string,
-  { parent: parents = [], retired, ...flags }: PackOptions,
+  { parent: parents = [], retired, effort }: PackOptions,
   terminal: Terminal
 ): Promise<{ checked: Manifest['checked']; hints: string[] } | undefined> {
   const definition = await readDefinition(await findUpgrade(source))
   if (definition.classes.every((one) => one.from === null || one.spec === null)) return undefined
-  const options = { parent: [...parents], effort: effortOf(flags), seed: '1', retired }
+  const options = { parent: [...parents], effort, seed: '1', retired }
   const progress = (text: string, share: number) => terminal.progress?.(text, share)
   const { reports } = await checkSource(source, options, progress)
   const back = reports.some(isFailing) ? [] : await checkRollback(source, options, progress)
@@ -95,17 +91,17 @@ async function checkInvisibility(
   options: PackOptions,
   terminal: Terminal
 ): Promise<ChainReport[]> {
-  const reports = await checkPacked(finished, { ...options, effort: effortOf(options), seed: '1' }, terminal)
+  const reports = await checkPacked(finished, { ...options, seed: '1' }, terminal)
   const failures = reports.flatMap((report) =>
-    failuresOf(report, options.strict === true).map((finding) => ({ report, finding }))
+    failuresOf(report, options.strict !== false).map((finding) => ({ report, finding }))
   )
   if (failures.length === 0) return reports
   const isBroken = failures.some(({ finding }) => finding.severity === 'broken')
   const lines = failures.flatMap(({ report, finding }) => findingLines(report, finding))
   const isNoticed = failures.some(({ finding }) => blames(finding))
-  const doubt = `${isNoticed ? 'callers can notice the upgrade' : 'the check could not run'}, and --strict is set`
+  const doubt = isNoticed ? 'callers can notice the upgrade' : 'the check could not run'
   const problem = isBroken ? 'the upgrade is broken' : doubt
-  const skip = isBroken ? 'To pack it without any check, pass --no-check.' : 'To pack it anyway, omit --strict.'
+  const skip = isBroken ? 'To pack it without any check, pass --no-check.' : 'To pack it anyway, pass --no-strict.'
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
@@ -208,7 +204,7 @@ export interface CheckedUpgrade extends Packed {
 
 export async function packAndCheck(source: string, options: PackOptions, terminal: Terminal): Promise<CheckedUpgrade> {
   if (options.strict === true && !options.check) throw conflict('--strict requires the check, but --no-check skips it')
-  checkEffort(effortOf(options))
+  checkEffort(options.effort)
   if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
   const trust = await readTrust(options.root)
   const parents = await readParents(options.parent ?? [])
@@ -223,7 +219,7 @@ export async function packAndCheck(source: string, options: PackOptions, termina
     source,
     checked,
     retired: options.retired,
-    isRehearsed: options.strict === true || options.rehearse === true,
+    isRehearsed: true,
     ...(options.check && { verify }),
     fleet: trust.fleet,
     parents,
@@ -275,12 +271,10 @@ export function describePacked(packed: CheckedUpgrade): Answer {
   const failures = chains.flatMap((one) => failuresOf(one, true))
   const differences = failures.filter(blames).length
   if (differences < failures.length)
-    lines.push(
-      `warning: ${path} was packed although the check could not run (see above); "pack --strict" would refuse it`
-    )
+    lines.push(`warning: ${path} was packed although the check could not run (see above), because of --no-strict`)
   if (differences > 0)
     lines.push(
-      `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above); "pack --strict" would refuse it`
+      `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above), because of --no-strict`
     )
   return {
     json: {

@@ -443,12 +443,10 @@ class Deployment {
     const envelope = await this.#readFromFleet(hash)
     const draft = this.#draft
     const { root, undo } = this.#steps.options
-    const options = { ...(await this.#fetchParents()), root, undo, check: false, out: draft }
+    const options = { ...(await this.#fetchParents()), root, undo, check: false, effort: 'normal', out: draft }
     try {
-      // A version that was packed and injected by hand may lack the settings for rehearsals.
-      for (const rehearse of [true, false]) {
-        const { manifest } = await packAndCheck(directory, { ...options, rehearse }, this.#steps.terminal)
-        if (!isSameUpgrade(manifest, envelope.content)) continue
+      const { manifest } = await packAndCheck(directory, options, this.#steps.terminal)
+      if (isSameUpgrade(manifest, envelope.content)) {
         if (out !== undefined) await attachEntry(envelope, draft, out)
         return envelope.content
       }
@@ -472,9 +470,8 @@ class Deployment {
     const isOnlyWay = definition.replaces.length > 0 && isStopped && undoOnFailure !== true
     // An author who has written `undo: 'never'` has already decided against a rollback.
     const requireUndo = undo && !isOnlyWay && !forbidsRollback(definition.classes)
-    // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
     const check = !this.#replacesLost
-    const checks = { check, strict: strict && check, effort, rehearse: true }
+    const checks = { check, strict: strict && check, effort }
     if (!check)
       this.#report.note(`${directory} is not checked, because the check runs the code of the previous version`)
     const options = { ...(await this.#fetchParents()), ...checks, root, undo, requireUndo, out: this.#draft }

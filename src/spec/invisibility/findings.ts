@@ -8,9 +8,9 @@ import { isRecord } from './value-types.ts'
 /**
  * How serious a finding is.
  * - `broken`: the upgrade is certainly wrong, and `pack` rejects it.
- * - `different`: callers can notice the upgrade. That may be intended, so it fails only with `--strict`.
+ * - `different`: callers can notice the upgrade. That may be intended, so `--no-strict` lets it pass.
  * - `warning`: the code failed on generated input that real callers may never send.
- * - `unchecked`: the check could not run. That blames nothing, but it fails with `--strict`.
+ * - `unchecked`: the check could not run. That blames nothing, but it fails unless `--no-strict` is set.
  */
 export type Severity = 'broken' | 'different' | 'warning' | 'unchecked'
 

@@ -86,7 +86,7 @@ async function measureLatency(site: Site): Promise<Row[]> {
   const port = await startJournal(site)
   for (let left = Number(values.mib); left > 0; left -= 16)
     await ask(port, 'POST', '/scans', { mib: Math.min(16, left) })
-  await site.upstart('pack journal/v2 --parent journal/v1.upgrade --rehearse -o v2.upgrade')
+  await site.upstart('pack journal/v2 --parent journal/v1.upgrade -o v2.upgrade')
   await using _ = new Traffic((step) => useJournal(port, step), 100)
   await measureP99(port, (count) => count < 1000)
   const beforeMs = await measureP99(port, (count) => count < 5000)

@@ -21,22 +21,22 @@ describe('Q45: a check that cannot run', function () {
   })
   afterEach(() => project.remove())
 
-  it('fails the strict mode with its cause, and does not blame the version', async () => {
-    const report = await project.check(subtype(store('process.exit(7)')), '--strict')
+  it('fails with its cause, and does not blame the version', async () => {
+    const report = await project.check(subtype(store('process.exit(7)')))
     assert.equal(report.ok, false)
     assert.match(report.findings[0]!.text, /exited with code 7/)
-    assert.match(report.verdict, /^the check could not run.*omit --strict$/)
-    const refused = await project.run('pack', '--strict', '--effort', 'short')
+    assert.match(report.verdict, /^the check could not run.*pass --no-strict$/)
+    const refused = await project.run('pack', '--effort', 'short')
     assert.equal(refused.code, 1)
     assert.match(refused.error, /CheckFailed: the check could not run/)
     assert.equal(existsSync(project.path('v2.upgrade')), false)
   })
 
-  it('is inconclusive without --strict', async () => {
-    const report = await project.check(subtype(store('process.abort()')))
+  it('is inconclusive with --no-strict', async () => {
+    const report = await project.check(subtype(store('process.abort()')), '--no-strict')
     assert.equal(report.ok, true)
     assert.match(report.verdict, /^inconclusive: the check could not run/)
-    assert.match((await project.run('pack')).out, /^warning: .* although the check could not run/m)
+    assert.match((await project.run('pack', '--no-strict')).out, /^warning: .* although the check could not run/m)
   })
 
   it('fails if a timer of the group stops the process', async () => {
@@ -44,19 +44,19 @@ describe('Q45: a check that cannot run', function () {
       'add(',
       'static calls = { Store: 2 }\nstart() { setInterval(() => this.context.members().length && process.exit(3), 100) }\nadd('
     )
-    const report = await project.check(subtype(code), '--strict')
+    const report = await project.check(subtype(code))
     assert.equal(report.ok, false)
     assert.match(report.findings[0]!.text, /^the check of calls between peers has stopped/)
   })
 
   it('does not leave out a method that loops only in the new version', async () => {
-    const report = await project.check(subtype(store('for (;;);')), '--strict')
+    const report = await project.check(subtype(store('for (;;);')))
     assert.equal(report.ok, false)
     assert.match(report.findings[0]!.text, /add@\d did not finish .*unlike in the previous version/)
   })
 
   it('does not leave out a method that waits forever only in the new version', async () => {
-    const report = await project.check(subtype(store('return new Promise(() => {})')), '--strict')
+    const report = await project.check(subtype(store('return new Promise(() => {})')))
     assert.equal(report.ok, false)
     assert.match(report.findings[0]!.text, /^add\(.*\)@\d does not return/)
   })
@@ -66,10 +66,7 @@ describe('Q45: a check that cannot run', function () {
     const head = `import { getHeapStatistics } from 'node:v8'
       const TABLE = new Array(6e6).fill(0.5)
       if (getHeapStatistics().used_heap_size > 1.5e9) process.exit(9)`
-    const report = await project.check(
-      subtype(store("if (TABLE[0]) return this.state.put('count', 7)", head)),
-      '--strict'
-    )
+    const report = await project.check(subtype(store("if (TABLE[0]) return this.state.put('count', 7)", head)))
     assert.deepEqual(new Set(report.findings.map(({ severity }) => severity)), new Set(['different']))
   })
 })

@@ -73,7 +73,7 @@ describe('the check without a specification', function () {
   describe('correct upgrades pass', () => {
     it('a form, with ids and times that the class generates', async () => {
       await project.release({ code: PARCELS })
-      const report = await project.check(GRAMS, '--strict')
+      const report = await project.check(GRAMS)
       assert.deepEqual([report.ok, report.findings, gaps(report), report.gaps], [true, [], [], []])
       assert.ok(report.comparedWithRollback > 100)
     })
@@ -93,7 +93,7 @@ describe('the check without a specification', function () {
       )
       await project.release({ code })
       const fields = "past: 'subtype', transform: './transform.ts'"
-      const report = await project.check({ code, fields, files: { 'transform.ts': TRANSFORM } }, '--strict')
+      const report = await project.check({ code, fields, files: { 'transform.ts': TRANSFORM } })
       assert.deepEqual([report.ok, report.findings, gaps(report)], [true, [], []])
     })
 
@@ -101,7 +101,7 @@ describe('the check without a specification', function () {
       await project.release({ code: PARCELS })
       await project.release(GRAMS)
       const valid = "valid(key, parcel) { return !key.startsWith('parcel/') || parcel.grams <= 2000 }"
-      const report = await project.check({ code: formed(2, '{}', valid) }, '--strict')
+      const report = await project.check({ code: formed(2, '{}', valid) })
       assert.deepEqual([report.ok, report.findings, gaps(report)], [true, [], []])
       assert.deepEqual([...new Set(report.methods.map(({ version }) => version))], [1, 2, 3])
     })
@@ -109,7 +109,7 @@ describe('the check without a specification', function () {
     it('Q39: `through` corrects a method for old callers', async () => {
       await project.release({ code: LINES })
       const once = 'add(text: string): void { if (!this.lines().includes(text)) super.add(text) }'
-      const report = await project.check({ code: formed(1, "{}, { through: { add: 'add' } }", once) }, '--strict')
+      const report = await project.check({ code: formed(1, "{}, { through: { add: 'add' } }", once) })
       assert.deepEqual([report.ok, report.findings, report.intended], [true, [], ['add']])
     })
 
@@ -117,7 +117,7 @@ describe('the check without a specification', function () {
       await project.release({ code: PARCELS })
       await project.release(GRAMS)
       project.parents.push(await rollbackOf(project.parents[1]!))
-      const report = await project.check({ ...GRAMS, upgrade: 'again: 2,' }, '--strict')
+      const report = await project.check({ ...GRAMS, upgrade: 'again: 2,' })
       assert.deepEqual([report.ok, report.findings], [true, []])
       const exercised = report.methods.filter(({ gap }) => gap === null)
       assert.deepEqual([...new Set(exercised.map(({ version }) => version))], [1, 2, 3, 4])
@@ -127,7 +127,7 @@ describe('the check without a specification', function () {
       await project.release({
         code: classOf({ version: 'observer' }, 'version(): number { return this.context.version }')
       })
-      const report = await project.check({ code: SAME, fields: "past: 'subtype'" })
+      const report = await project.check({ code: SAME, fields: "past: 'subtype'" }, '--no-strict')
       assert.deepEqual([report.ok, kinds(report)], [true, ['different response']])
     })
 
@@ -145,10 +145,10 @@ describe('the check without a specification', function () {
         'const notes = new Set()'
       )
       await project.release({ code })
-      const report = await project.check({ code: formed(1, '{}') }, '--strict')
+      const report = await project.check({ code: formed(1, '{}') })
       assert.deepEqual([report.ok, report.findings], [true, []])
       assert.ok(gaps(report).includes('id@1'))
-      const forwarded = await project.check({ code: formed(1, '{}', 'static servesOldClients = true') }, '--strict')
+      const forwarded = await project.check({ code: formed(1, '{}', 'static servesOldClients = true') })
       assert.deepEqual([forwarded.ok, forwarded.findings], [true, []])
       assert.ok(gaps(forwarded).includes('id@2'), gaps(forwarded).join())
     })
@@ -159,9 +159,9 @@ describe('the check without a specification', function () {
       await project.release({ code: LINES })
       const reversed =
         'lines(): string[] { return super.lines().toReversed() }\n  add(text: string): void { this.state.put("lines", [...super.lines(), text]) }'
-      assert.deepEqual(kinds(await project.check({ code: formed(1, '{}', reversed) }, '--strict')), [])
+      assert.deepEqual(kinds(await project.check({ code: formed(1, '{}', reversed) })), [])
       const code = formed(1, '{}', `static servesOldClients = true\n  ${reversed}`)
-      assert.deepEqual(kinds(await project.check({ code }, '--strict')), ['different response'])
+      assert.deepEqual(kinds(await project.check({ code })), ['different response'])
     })
 
     it('pack refuses a forgotten form by the declared types, and writes no file', async () => {
@@ -177,7 +177,7 @@ describe('the check without a specification', function () {
     it('a forgotten form without types is detected from the stored entries', async () => {
       const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
       await project.release({ code: untyped(PARCELS) })
-      const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')
+      const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) })
       assert.deepEqual([report.ok, kinds(report)], [false, ['different stored']])
     })
 
@@ -213,10 +213,7 @@ describe('the check without a specification', function () {
     it('a rollback that loses data', async () => {
       await project.release({ code: LINES })
       const files = { 'convert.ts': converting('lines'), 'undo/transform.ts': converting('lines.slice(1)') }
-      const report = await project.check(
-        { code: SAME, fields: "transform: './convert.ts', past: 'subtype'", files },
-        '--strict'
-      )
+      const report = await project.check({ code: SAME, fields: "transform: './convert.ts', past: 'subtype'", files })
       assert.equal(report.ok, false, JSON.stringify(report))
       assert.ok(report.findings.at(-1)!.history.some(({ responses }) => responses.includes('rolls back')))
     })
@@ -236,7 +233,7 @@ describe('the check without a specification', function () {
       await project.write(version)
       const refused = await project.run('pack', '--json', '--no-check')
       assert.equal(JSON.parse(refused.out).error.name, 'Malformed')
-      const retired = await project.check(version, '--retired', '1', '--strict')
+      const retired = await project.check(version, '--retired', '1')
       assert.deepEqual([retired.ok, retired.findings], [true, []])
     })
 
@@ -247,11 +244,11 @@ describe('the check without a specification', function () {
     })
   })
 
-  it('--strict refuses a form that breaks a law on the values that the check stores', async () => {
+  it('pack refuses a form that breaks a law on the values that the check stores', async () => {
     await project.release({ code: PARCELS })
     const form = GRAMS_FORM.replace('kg * 1000', 'kg * 100').replace(/,\s+examples: .*/, ' } }')
     await project.write({ code: formed(1, form, IN_GRAMS) })
-    const { code, error } = await project.run('pack', '--strict', '--effort', 'short')
+    const { code, error } = await project.run('pack', '--effort', 'short')
     assert.equal(code, 1)
     assert.match(error, /^difference: Store: its form breaks a law .*from\(to\(n\), n\) must be n/m)
   })
@@ -271,17 +268,17 @@ describe('the check without a specification', function () {
     )
   })
 
-  it('a change in replaced code fails only with --strict, until it is declared', async () => {
+  it('a change in replaced code fails until it is declared, unless --no-strict is set', async () => {
     await project.release({ code: LINES })
     const code = LINES.replace('text])', 'text.toLowerCase()])')
     await project.write({ code, fields: "past: 'subtype'" })
-    const packed = await project.run('pack')
+    const packed = await project.run('pack', '--no-strict')
     assert.equal(packed.code, 0)
     assert.match(packed.out, /^difference: Store: lines\(\)@1 .*add\(Ann\)@1.*changes: \['lines'\]/ms)
-    const refused = await project.run('pack', '--strict', '--effort', 'short')
+    const refused = await project.run('pack', '--effort', 'short')
     assert.equal(refused.code, 1)
     assert.match(refused.error, /^ +STEP +ON ONE PEER/m)
-    const report = await project.check({ code, fields: "past: 'subtype', changes: ['add']" }, '--strict')
+    const report = await project.check({ code, fields: "past: 'subtype', changes: ['add']" })
     assert.deepEqual([report.ok, report.findings, report.intended], [true, [], ['add']])
     await project.write({ code, fields: "past: 'subtype', changes: ['ad']" })
     assert.match((await project.run('pack')).error, /^upstart: Malformed: /)
@@ -293,7 +290,7 @@ describe('the check without a specification', function () {
       '=> ({ ...rest, grams',
       "=> rest.city !== 'Oslo' ? rest.zip.code : ({ ...rest, grams"
     )
-    const report = await project.check({ code: formed(1, picky, IN_GRAMS) }, '--strict')
+    const report = await project.check({ code: formed(1, picky, IN_GRAMS) })
     assert.deepEqual([report.ok, kinds(report)], [true, ['warning conversion']])
     assert.match(report.verdict, /^inconclusive/)
   })
@@ -320,7 +317,7 @@ describe('the check without a specification', function () {
       "import { writeFileSync } from 'node:fs'"
     )
     await project.release({ code })
-    const report = await project.check({ code: formed(1, '{}') }, '--strict')
+    const report = await project.check({ code: formed(1, '{}') })
     assert.deepEqual([report.ok, report.findings], [true, []])
     assert.deepEqual(gaps(report), ['save@1', 'spin@1', 'wait@1', 'save@2', 'spin@2', 'wait@2'])
     assert.ok(report.compared > 0)
@@ -337,7 +334,7 @@ describe('the check without a specification', function () {
         async tell(): Promise<void> { for (const _ of this.context.members()) await this.context.call('Store', '${method}', []) }`
       )
     await project.release({ code: calling('ping', 1) })
-    const report = await project.check({ code: calling('pong', 1), fields: "past: 'subtype'" }, '--strict')
+    const report = await project.check({ code: calling('pong', 1), fields: "past: 'subtype'" })
     assert.deepEqual([report.ok, kinds(report)], [false, ['broken peer call']])
     assert.match(report.notes.join(), /at version 1, which lacks pong\. .*Store: 2/)
     assert.deepEqual((await project.check({ code: calling('pong', 2), fields: "past: 'subtype'" })).notes, [])
@@ -354,7 +351,7 @@ describe('the check without a specification', function () {
     assert.match(findings[0]!.fix!, /look at add in the future adapter for callers of version 2/)
     const code = LINES.replaceAll("('lines'", "('log'")
     await project.write({ code, fields: "past: 'subtype', transform: './convert.ts'" })
-    const packed = await project.run('pack')
+    const packed = await project.run('pack', '--no-strict')
     assert.equal(packed.code, 0)
     assert.match(
       packed.out,

@@ -19,7 +19,7 @@ describe('Q44: the check of a group', function () {
   for (const [title, [version, rule]] of Object.entries(MISTAKES))
     it(`stops a version that ${title}`, async () => {
       await project.release(FIRST)
-      const { ok, findings } = await project.check(version, '--strict')
+      const { ok, findings } = await project.check(version)
       assert.equal(ok, false)
       const failures = findings.filter(({ isOfGroup, severity }) => isOfGroup && severity !== 'warning')
       assert.deepEqual(
@@ -31,7 +31,7 @@ describe('Q44: the check of a group', function () {
   for (const [title, version] of Object.entries(CORRECT))
     it(`passes a version that ${title}`, async () => {
       await project.release(FIRST)
-      const { ok, findings, verdict } = await project.check(version, '--strict')
+      const { ok, findings, verdict } = await project.check(version)
       assert.deepEqual([ok, findings], [true, []])
       assert.match(verdict, /calls between versions$/)
     })
@@ -39,7 +39,7 @@ describe('Q44: the check of a group', function () {
   it('shows the peer, the version and the adapter of each call in the shortest history', async () => {
     await project.release(FIRST)
     await project.write(MISTAKES['lets old code drop a new field']![0])
-    const { out } = await project.run('check', '--strict')
+    const { out } = await project.run('check')
     assert.match(out, /old code loses the new field "plan" that open has stored/)
     assert.match(out, /^ +client → Store@1 on peer\d \(future adapter\): open\(.*\)@2$/m)
     assert.match(out, /^ +Store@1 on peer\d → Store@1 on peer\d: adopt\(.*\)@1$/m)
@@ -49,26 +49,23 @@ describe('Q44: the check of a group', function () {
 
   it('stops a cache that misses the writes through other peers, unless it expires', async () => {
     await project.release(FIRST_WITH_LOOKUP)
-    const stale = await project.check(withCachedLookup(Number.POSITIVE_INFINITY), '--strict')
+    const stale = await project.check(withCachedLookup(Number.POSITIVE_INFINITY))
     assert.deepEqual([stale.ok, stale.findings.map(({ rule }) => rule)], [false, ['group state']])
-    assert.match(
-      (await project.run('check', '--strict')).out,
-      /outdated response to balanceOn without asking the other peers/
-    )
-    const expiring = await project.check(withCachedLookup(3_600_000), '--strict')
+    assert.match((await project.run('check')).out, /outdated response to balanceOn without asking the other peers/)
+    const expiring = await project.check(withCachedLookup(3_600_000))
     assert.deepEqual([expiring.ok, expiring.findings], [true, []])
   })
 
   it('passes a version that removes a stale cache', async () => {
     await project.release({ code: withCachedLookup(Number.POSITIVE_INFINITY).code })
-    const { ok, findings } = await project.check({ ...FIRST_WITH_LOOKUP, fields: "past: 'subtype'" }, '--strict')
+    const { ok, findings } = await project.check({ ...FIRST_WITH_LOOKUP, fields: "past: 'subtype'" })
     assert.deepEqual([ok, findings], [true, []])
   })
 
   it('accepts a difference once the change is declared', async () => {
     await project.release(FIRST)
     const [version] = MISTAKES['derives the id of a retry differently']!
-    assert.equal((await project.check({ ...version, fields: "changes: ['account']" }, '--strict')).ok, true)
+    assert.equal((await project.check({ ...version, fields: "changes: ['account']" })).ok, true)
   })
 
   it('checks the calls of an added class to an existing one', async () => {
@@ -88,10 +85,10 @@ describe('Q44: the check of a group', function () {
       },
       classes: "Report: { new: true, object: './report.ts' }"
     })
-    const right = await project.check(withReport('account'), '--strict')
+    const right = await project.check(withReport('account'))
     assert.deepEqual([right.ok, right.findings], [true, []])
     assert.match(right.verdict, /calls between versions$/)
-    const wrong = await project.check(withReport('customer'), '--strict')
+    const wrong = await project.check(withReport('customer'))
     assert.deepEqual([wrong.ok, wrong.findings.map(({ rule }) => rule)], [false, ['peer call']])
   })
 
@@ -99,7 +96,7 @@ describe('Q44: the check of a group', function () {
     await cp(join(EXAMPLES, 'mail'), project.directory, { recursive: true })
     assert.equal((await project.run('pack', '--no-check')).code, 0)
     const checked = ['check', project.path('v2'), '--parent', project.path('v1.upgrade'), '--effort', 'short']
-    const { ok, chains } = JSON.parse((await runUpstart([...checked, '--strict', '--json'])).out)
+    const { ok, chains } = JSON.parse((await runUpstart([...checked, '--json'])).out)
     assert.deepEqual([ok, chains[0].group.peers], [true, 4])
     const routes = chains[0].group.traffic.map((one: any) =>
       [one.caller, one.callee, one.adapter, ...one.methods].join()

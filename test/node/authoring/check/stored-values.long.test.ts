@@ -76,8 +76,7 @@ describe('the check of stored values', function () {
     project = await Project.create()
   })
   afterEach(() => project.remove())
-  const checkSubtype = (code: string, fields = '') =>
-    project.check({ code, fields: `past: 'subtype', ${fields}` }, '--strict')
+  const checkSubtype = (code: string, fields = '') => project.check({ code, fields: `past: 'subtype', ${fields}` })
 
   it('Q39: stops a larger chunk size, and shows the size of the value', async () => {
     await project.release({ code: chunked('256 * KB') })
@@ -128,10 +127,10 @@ describe('the check of stored values', function () {
       withShelf(classOf({ save: 'mutator', load: 'observer' }, cache('{ line: text }', 'entry.line')))
     )
     const body = cache('{ part: { text } }', 'entry.part?.text ?? null')
-    assert.deepEqual(kinds(await project.check({ code: formed(1, '{}', body) }, '--strict')), ['different stored'])
+    assert.deepEqual(kinds(await project.check({ code: formed(1, '{}', body) })), ['different stored'])
     const form =
       "{ 'cache/': { from: ({ line }) => ({ part: { text: line } }), to: ({ part }) => ({ line: part.text }) } }"
-    assert.deepEqual(kinds(await project.check({ code: formed(1, form, body) }, '--strict')), [])
+    assert.deepEqual(kinds(await project.check({ code: formed(1, form, body) })), [])
   })
 
   it('Q44: passes a renamed method that a timer calls, whose calls get lost', async () => {
@@ -156,7 +155,7 @@ describe('the check of stored values', function () {
     }
     await project.release(guests(1, 'report'))
     await project.write(guests(2, 'post'))
-    const { code, out } = await project.run('check', '--strict')
+    const { code, out } = await project.run('check')
     assert.equal(code, 0, out)
   })
 
@@ -166,10 +165,10 @@ describe('the check of stored values', function () {
     const [, declared] = /add Shelf to upgrade.ts .* with (past.*?\])\. .* no longer compare count/.exec(finding!.fix!)!
     const classes = `Store: { object: './store.ts', past: 'subtype' }, Shelf: { object: './shelf.ts', ${declared} }`
     await project.write({ ...withShelf(placing(2, [1, 2])), classes })
-    const right = await project.run('check', '--strict')
+    const right = await project.run('check')
     assert.equal(right.code, 0, right.out + right.error)
     await project.write({ ...withShelf(placing(3, [1, 3])), classes })
-    const wrong = await project.run('check', '--strict')
+    const wrong = await project.run('check')
     assert.match(wrong.out, /^difference: .* has\(.*each version must find what the other has placed/ms)
   })
 
@@ -184,7 +183,7 @@ describe('the check of stored values', function () {
     const classes = `Store: { object: './store.ts', past: 'subtype', transform: './keep.ts' },
       Shelf: { object: './shelf.ts', past: 'subtype', changes: ['count', 'find'] }`
     await project.write({ code: keyed(placing(2, [2, 1])), files, classes })
-    const { out } = await project.run('check', '--strict')
+    const { out } = await project.run('check')
     assert.match(out, /client → Store@1 on peer\d: has\(.*⇒ false, instead of true/)
   })
 })

@@ -6,7 +6,6 @@ import { fileURLToPath } from 'node:url'
 import { withPlan } from '../../../../node/authoring/check/check-input.ts'
 import { runChecks } from '../../../../node/authoring/check/check-process.ts'
 import { pack } from '../../../../node/authoring/pack/pack.ts'
-import { effortOf } from '../../../../node/cli/authoring/pack.ts'
 import { openUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { runUpstart } from '../run-upstart.ts'
 
@@ -159,14 +158,6 @@ describe('upstart check', function () {
     await writeFile(join(replacing, 'other.ts'), 'export default function transform() {}\n')
     const { code, out, error } = await upstart('check', replacing, '--parent', parent, '--effort', 'short')
     assert.equal(code, 0, out + error)
-  })
-
-  it('"pack --strict" checks with the default effort, unless another effort is given', () => {
-    assert.deepEqual([{}, { strict: true }, { strict: true, effort: 'short' }].map(effortOf), [
-      'short',
-      'normal',
-      'short'
-    ])
   })
 
   it('reports missing old code, an invalid effort or seed, and an invalid specification', async () => {

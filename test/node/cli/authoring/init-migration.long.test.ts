@@ -80,10 +80,10 @@ describe('upstart init, for changes that need more than an empty form', function
     assert.deepEqual(files, ['cart.ts', ...roles, 'upgrade.ts'])
     await assertCompiles(...files.map((file: string) => `shop/v3/${file}`))
     assert.match(notes.join(), /version 1 need a translation of put: write it in shop\/v3\/older-cart\.ts/)
-    const unwritten = await upstart(`pack shop/v3 ${parents(2)} --strict --effort short --root root.json`, 1)
+    const unwritten = await upstart(`pack shop/v3 ${parents(2)} --effort short --root root.json`, 1)
     assert.match(unwritten.error.message, /does not translate put\(\) yet/)
     await edit('shop/v3/older-cart.ts', /throw .*/, 'return await this.context.delegate.write(..._args)')
-    const { rollback, warnings } = await pack(3, '--strict --effort short')
+    const { rollback, warnings } = await pack(3, '--effort short')
     assert.deepEqual([rollback, warnings], [true, []])
   })
 

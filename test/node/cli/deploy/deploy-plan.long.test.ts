@@ -22,7 +22,7 @@ describe('the plan of a deployment', function () {
       `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${definition})\n`
     )
     const parents = chain.map(({ path }) => ` --parent ${path}`).join('')
-    await fleet.upstart(`pack v${version} --no-check --no-undo --rehearse${parents}`)
+    await fleet.upstart(`pack v${version} --no-check --no-undo${parents}`)
     chain.push(...(await readParents([fleet.path(`v${version}.upgrade`)])))
   }
 

@@ -32,6 +32,8 @@ const define = (version: number, name: string, fields: string): string =>
 export default defineUpgrade({ version: ${version}, description: 'notes', classes: { ${name}: { ${fields} } } })
 `
 const asNew = (version: number): string => (version === 1 ? '' : 'new: true, ')
+/** A rehearsal would find the other faults before they lead to the state that a test is about. */
+const rehearsalOf = (faults: readonly Fault[]): string => (faults.includes('migration') ? 'canaries' : 'none')
 const modeOf = (faults: readonly Fault[], fault: Fault): string => (faults.includes(fault) ? 'FAULTY' : 'sound')
 
 const callCart = (peer: RunningPeer, method: string, ...args: string[]) =>
@@ -53,7 +55,7 @@ export const CLASS: Service = {
 `
   }),
   second: (version, first, faults, tag) => ({
-    'upgrade.ts': define(version, 'Cart', `object: './cart.ts', ${SCHEDULE}`),
+    'upgrade.ts': define(version, 'Cart', `object: './cart.ts', ${SCHEDULE}, rehearse: '${rehearsalOf(faults)}'`),
     'cart.ts': `import { nextForm } from 'upstart-peer/forms'
 import Former from '../v${first}/cart.ts'
 function check(mode: string, text: any) {
@@ -101,7 +103,7 @@ function withFile(
     directory: name.toLowerCase(),
     first: (version) => ({ 'upgrade.ts': define(version, name, asNew(version) + fields), ...code('plain', []) }),
     second: (version, _, faults, tag) => ({
-      'upgrade.ts': define(version, name, `${fields}, ${migrations}, ${SCHEDULE}`),
+      'upgrade.ts': define(version, name, `${fields}, ${migrations}, ${SCHEDULE}, rehearse: '${rehearsalOf(faults)}'`),
       'there.sh': migration('plain', tag, modeOf(faults, 'migration')),
       'back.sh': migration(tag, 'plain', modeOf(faults, 'reverse')),
       ...code(tag, faults)
@@ -140,7 +142,7 @@ data: [note]
 migrate: sh migrate.sh
 revert: sh revert.sh
 schedule: immediately
-rehearse: ${faults.includes('migration') ? 'canaries' : 'none'}
+rehearse: ${rehearsalOf(faults)}
 `,
     'web.mjs': PROGRAM.second(2, 1, faults, tag)['web.mjs']!,
     format: tag,

@@ -121,21 +121,16 @@ export class StuckFleet {
   }
 
   /** Writes and packs the version that follows `parents`, and returns the path of its file. */
-  async pack(
-    service: string,
-    sources: Record<string, string>,
-    parents: readonly string[],
-    flags: string[] = []
-  ): Promise<string> {
+  async pack(service: string, sources: Record<string, string>, parents: readonly string[]): Promise<string> {
     const directory = `${service}/v${parents.length + 1}`
     const file = `${directory}.upgrade`
     this.write(directory, sources)
-    const key = createHash('sha256').update(JSON.stringify([sources, flags]))
+    const key = createHash('sha256').update(JSON.stringify(sources))
     for (const parent of parents) key.update(readFileSync(this.path(parent)))
     const packed = join(this.#shared, key.digest('hex'))
     if (existsSync(packed)) cpSync(packed, this.path(file))
     else {
-      const more = [...parents.map((one) => `--parent ${one}`), ...flags]
+      const more = parents.map((one) => `--parent ${one}`)
       await this.upstart([`pack ${directory} --no-check --sign .upstart/release -o ${file}`, ...more].join(' '))
       cpSync(this.path(file), packed)
     }

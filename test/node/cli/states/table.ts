@@ -75,8 +75,7 @@ class Row {
     if (has('forked', 'halted by a guard')) await fleet.start('b', has('forked') ? { bootstrap: [] } : {})
     const first = await fleet.install(service)
     const faults = this.#states.flatMap((state) => FAULTS[state] ?? [])
-    const flags = has('halted by a rehearsal') ? ['--rehearse'] : []
-    const second = await this.#prepare(service.directory, service.second(2, 1, faults, 'text'), first, flags)
+    const second = await this.#prepare(service.directory, service.second(2, 1, faults, 'text'), first)
     if (faults.length === 0 && has('paused', 'held', 'aborted')) await this.#whilePaused(() => this.#decide(second))
     else {
       await this.#rollOut(second)
@@ -95,8 +94,8 @@ class Row {
   }
 
   /** Writes a second version, and returns the command that sends it. */
-  async #prepare(directory: string, sources: Record<string, string>, first: string, flags: string[] = []) {
-    if (this.#service !== RELEASE) return `inject ${await this.#fleet.pack(directory, sources, [first], flags)}`
+  async #prepare(directory: string, sources: Record<string, string>, first: string) {
+    if (this.#service !== RELEASE) return `inject ${await this.#fleet.pack(directory, sources, [first])}`
     this.#fleet.write(directory, sources)
     return `deploy ${directory} --for 1s`
   }

@@ -250,7 +250,7 @@ describe('rehearsals of correct upgrades under load', function () {
         await (service.write?.(site) ?? cp(join(ROOT, 'examples', name), site.at('up'), { recursive: true }))
         for (let version = 1, parents = ''; version <= versions; parents += ` --parent v${version++}.upgrade`)
           if (version > 1 || !['s3', 'json-server'].includes(name))
-            await site.upstart(`pack up/v${version}${parents} --rehearse --no-check -o v${version}.upgrade`)
+            await site.upstart(`pack up/v${version}${parents} --no-check -o v${version}.upgrade`)
         for (let left = ROLLOUTS; left > 0; await site.reset())
           left -= await rollOut(site, service, Math.min(left, PER_PEER))
       } finally {
