@@ -3,6 +3,7 @@
  * folders keep their conversions for those releases in a file of the same name. Most other compatibility code is next to the
  * field or the rule that it concerns, and `docs/internals/formats.md` says which release has added each field.
  */
+import type { Crash } from './errors.ts'
 
 /**
  * The supported releases, oldest first, each with the newest overlay protocol version that it supports. Peers, data
@@ -26,11 +27,8 @@ export const EARLIER_RELEASES = [
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */
 export const PHRASES = {
-  notExecuted: 'not executed',
-  maybeExecuted: 'it may have been executed',
   crashed: "the object's process ended during the call",
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
-  noSuchVersion: 'has no version',
   adoptionFailed: 'the last try failed',
   notAllowed: ', which this peer does not allow',
   unreachable: 'cannot be reached',
@@ -41,11 +39,9 @@ export const PHRASES = {
 } as const
 
 const PATTERNS = {
-  notExecuted: /\b(?:not|before (?:it|the call) was) (?:executed|sent)$/,
   // This pattern is not anchored, because the phrase also appears in the error of an object that made the failed call.
   crashed: new RegExp(PHRASES.crashed),
   outOfMemory: new RegExp(`${PHRASES.crashed}: ${PHRASES.outOfMemory('\\d+')}`),
-  noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
   // A bundle that release 779d497 packed prints this text as its last line when its program is killed, and then exits with code
@@ -67,6 +63,8 @@ const PATTERNS = {
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]
 
-/** Removes the phrase that states whether a call was executed, which the released format of errors puts into the message. */
-export const withoutOutcome = (message: string): string =>
-  message.replace(/; (it was )?not executed\b|; it may have been executed$/g, '')
+/** Reads the kind of a crash from an error that has no field for it, because a peer of 0.11.0 or a stored bundle has made it. */
+export function crashIn(message: string): Crash | undefined {
+  if (PATTERNS.outOfMemory.test(message)) return 'out-of-memory'
+  return PATTERNS.crashed.test(message) ? 'other' : undefined
+}

@@ -3,7 +3,6 @@
  * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it. It names
  * the file, address, version, class or peer concerned, and describes a system error in words instead of by its code.
  */
-import { findPhrase, PHRASES } from './earlier-releases.ts'
 import { formatRemedy, type Remedy } from './remedy.ts'
 
 /** What an error means and what to do about it. docs/reference/signals.md is generated from these tables. */
@@ -125,8 +124,8 @@ const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Forbidden',
   'Misplaced'
 ])
-/** The errors for which the name alone does not tell whether the call had started. */
-const MAY_HAVE_WAITED: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])
+/** The errors that end a call from outside, either while it waits or while it runs. */
+export const INTERRUPTIONS: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])
 
 /** Why the object's process died during a call: it used too much memory, or it stopped for some other reason. */
 export type Crash = 'out-of-memory' | 'other'
@@ -144,15 +143,11 @@ interface CallErrorOptions extends ErrorOptions {
   retryAfterMs?: number
   serves?: ServedRange
   executed?: Executed
-  crash?: Crash
+  crash?: Crash | undefined
   adapter?: FailedAdapter | undefined
 }
 
-/**
- * A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`.
- * If `executed` or `crash` is not given, for example because the error came from another process, it is inferred from the
- * message.
- */
+/** A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`. */
 export class CallError extends Error {
   /** If this is `no`, the call can safely be retried, even with a different id. */
   readonly executed: Executed
@@ -163,9 +158,8 @@ export class CallError extends Error {
   constructor(name: CallErrorName, message: string, options: CallErrorOptions = {}) {
     super(message, options)
     this.name = name
-    if (NOT_EXECUTED.has(name)) this.executed = 'no'
-    else this.executed = options.executed ?? (MAY_HAVE_WAITED.has(name) ? executedIn(message) : 'maybe')
-    this.crash = name === 'OutcomeUnknown' ? (options.crash ?? crashIn(message)) : undefined
+    this.executed = NOT_EXECUTED.has(name) ? 'no' : (options.executed ?? 'maybe')
+    this.crash = name === 'OutcomeUnknown' ? options.crash : undefined
     this.retryAfterMs = options.retryAfterMs
     this.serves = options.serves
     if (options.adapter !== undefined) this.adapter = options.adapter
@@ -175,13 +169,6 @@ export class CallError extends Error {
 /** Creates the error for a call that has failed before it started, if the error's name does not imply that. */
 export const notExecuted = (name: CallErrorName, message: string): CallError =>
   new CallError(name, message, { executed: 'no' })
-
-const executedIn = (message: string): Executed => (findPhrase(message, 'notExecuted') ? 'no' : 'maybe')
-
-function crashIn(message: string): Crash | undefined {
-  if (findPhrase(message, 'outOfMemory')) return 'out-of-memory'
-  return findPhrase(message, 'crashed') ? 'other' : undefined
-}
 
 export const CALL_ERROR_NAMES: ReadonlySet<string> = new Set(Object.keys(CALL_ERRORS))
 
@@ -607,6 +594,8 @@ export interface ErrorFields {
   retryAfterMs?: number
   serves?: ServedRange
   adapter?: FailedAdapter
+  executed?: Executed
+  crash?: Crash
 }
 
 /** The fields of a received error. Their types are unknown, because hosted code may have sent them. */
@@ -619,18 +608,7 @@ export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_
   const error = thrown instanceof Error ? thrown : new Error(String(thrown))
   const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
   const { name, message } = truncateStrings(error, maxMessageLength)
-  return { family, name, message: withOutcome(error, message, maxMessageLength), ...validHints(error) }
-}
-
-/**
- * Appends the outcome to the message if the wording does not already convey it. The message is the receiver's only way to learn
- * whether the call was executed.
- */
-function withOutcome(error: Error, message: string, maxLength: number): string {
-  if (!(error instanceof CallError && MAY_HAVE_WAITED.has(error.name)) || executedIn(message) === error.executed)
-    return message
-  const outcome = `; ${error.executed === 'no' ? PHRASES.notExecuted : PHRASES.maybeExecuted}`
-  return message.slice(0, maxLength - outcome.length) + outcome
+  return { family, name, message, ...validHints(error) }
 }
 
 /**
@@ -656,12 +634,16 @@ function truncateStrings(
 function validHints({
   retryAfterMs,
   serves,
-  adapter
-}: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves' | 'adapter'> {
+  adapter,
+  executed,
+  crash
+}: ReceivedFields): Omit<ErrorFields, 'family' | 'name' | 'message'> {
   return {
     ...(typeof retryAfterMs === 'number' && retryAfterMs >= 0 ? { retryAfterMs } : {}),
     ...(isRange(serves) ? { serves } : {}),
-    ...(isFailedAdapter(adapter) ? { adapter } : {})
+    ...(isFailedAdapter(adapter) ? { adapter } : {}),
+    ...(executed === 'no' || executed === 'maybe' ? { executed } : {}),
+    ...(crash === 'out-of-memory' || crash === 'other' ? { crash } : {})
   }
 }
 

@@ -20,6 +20,8 @@ export interface OutwardCall {
   simulates?: number
   /** The place in the order of calls (`call-order.ts`). A call that background work makes has none. */
   position?: string | undefined
+  /** Whether a rehearsal has caused the enclosing call. */
+  isFromRehearsal?: boolean | undefined
   /** The version that has shipped the calling code. */
   shippedBy?: number | undefined
 }
@@ -80,6 +82,8 @@ export interface ChainCall {
   continues?: boolean
   /** The place of a nested call in the order of calls, which decides whether a draining chain serves it. */
   position?: string | undefined
+  /** Whether a rehearsal has caused the call. Its nested calls inherit this mark. */
+  isFromRehearsal?: boolean
   /** Returns the number of milliseconds until the caller's timeout. If it is omitted, there is no timeout. */
   leftMs?: () => number
   /** Lets the caller cancel the call. A cancelled call that is still waiting for the lock is not executed. */

@@ -262,6 +262,7 @@ export class Chain {
     if (this.#phase !== 'serving' && !this.#isServedInDrain(call)) throw this.#refusal()
     const admitted = newOperation(call.callId, call.leftMs, call.method)
     admitted.position = call.position
+    admitted.isFromRehearsal = call.isFromRehearsal
     admitted.ticket = call.ticket
     const enter = (operation: Operation): Promise<Value> | Value =>
       this.#enter(
@@ -669,6 +670,7 @@ export class Chain {
       held: frame?.held ?? false,
       position: operation && nestedPosition(this.#ensurePosition(operation), operation.outward),
       timeoutMs,
+      ...(operation?.isFromRehearsal && { isFromRehearsal: true }),
       shippedBy: link.shippedBy,
       observersOnly: this.#phase === 'new' || this.#phase === 'proving'
     })

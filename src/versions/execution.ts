@@ -1,4 +1,6 @@
 /** Executes one method on one link of a chain (SPEC V7, V10, V14). */
+
+import { crashIn } from '../earlier-releases.ts'
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
@@ -214,13 +216,20 @@ const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'No
 export function asCallError(error: unknown, link: Link, method: string, frame: CallContext): CallError {
   const name = nameOf(error)
   const passed = PASSED_ON.has(name) || (name === 'Disallowed' && link.role !== 'current')
-  if (passed) return error instanceof CallError ? error : new CallError(name as CallErrorName, errorMessage(error))
+  if (passed) return error instanceof CallError ? error : fromBundle(error as Error)
   if (error instanceof LinkFailure) return error
   if (error instanceof CallError && name === 'ApplicationError')
     return new LinkFailure(error.message, error.cause, link, false)
   const label = name === '' || name === 'Error' ? '' : `${name}: `
   const isAtFault = !OF_CALLEE.has(name) && !isRefusal(error, link, frame)
   return new LinkFailure(`${link.title}.${method}: ${label}${errorMessage(error)}`, error, link, isAtFault)
+}
+
+/** A bundle has its own copy of `CallError`. In the oldest stored bundles, that class has no field for a crash. */
+function fromBundle(error: Error): CallError {
+  const message = errorMessage(error)
+  const crash = 'crash' in error ? (error as CallError).crash : crashIn(message)
+  return new CallError(error.name as CallErrorName, message, { crash })
 }
 
 /**

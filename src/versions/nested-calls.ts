@@ -27,6 +27,7 @@ export interface Operation {
   outward: number
   /** The place in the order of calls (`call-order.ts`). A call from outside gets it only once it waits for something. */
   position: string | undefined
+  isFromRehearsal: boolean | undefined
   /** The number of savepoints that this operation has open. */
   depth: number
   /** `waiting` means that no code has run yet. `ended` means that the code has finished and only the commit remains. */
@@ -51,6 +52,7 @@ export function newOperation(callId?: string, leftMs = () => Number.POSITIVE_INF
     leftMs,
     outward: 0,
     position: undefined,
+    isFromRehearsal: undefined,
     depth: 0,
     stage: 'waiting',
     cut: false,

@@ -11,6 +11,7 @@ import {
   type Awaited,
   checkAwaited,
   countdown,
+  interruption,
   onDeadline,
   within
 } from '../../node/peer/process-protocol/deadlines.ts'
@@ -211,7 +212,17 @@ class InlineObject implements ObjectProcess {
   }
 
   async call(call: HostCall): Promise<Encoded> {
-    const { version, method, callId, held, timeoutMs, simulates, position, continues = false } = call
+    const {
+      version,
+      method,
+      callId,
+      held,
+      timeoutMs,
+      simulates,
+      position,
+      isFromRehearsal = false,
+      continues = false
+    } = call
     if (!this.#serving && !continues && position === undefined)
       throw new CallError('Unavailable', 'the object is not serving right now', { retryAfterMs: 500 })
     checkAwaited(call)
@@ -224,6 +235,7 @@ class InlineObject implements ObjectProcess {
       method,
       args,
       callId,
+      isFromRehearsal,
       held,
       ticket,
       continues,
@@ -284,8 +296,8 @@ function bounded(value: Encoded, maxFrameBytes: number): Encoded {
 /** Returns the response, or calls `cancel` and fails when the call reaches its deadline or is cancelled. */
 function untilDeadline(call: Awaited, answer: Promise<Encoded>, cancel = (): void => undefined): Promise<Encoded> {
   return new Promise((resolve, reject) => {
-    const stop = onDeadline(call, (error) => {
-      reject(error)
+    const stop = onDeadline(call, (name, why) => {
+      reject(interruption(name, why, 'maybe'))
       cancel()
     })
     answer.then(resolve, reject).finally(stop)

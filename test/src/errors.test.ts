@@ -1,56 +1,25 @@
 import assert from 'node:assert/strict'
-import { CallError, type CallErrorName, decodeError, encodeError, Refusal, receivedRefusal } from '../../src/errors.ts'
-
-/** Returns `executed` as the caller sees it, whether the error comes from this process or from another peer. */
-function executedOf(name: CallErrorName, message: string): string {
-  const error = new CallError(name, message)
-  const received = decodeError(encodeError(error)) as CallError
-  assert.equal(received.executed, error.executed)
-  return error.executed
-}
+import { CallError, decodeError, encodeError, Refusal, receivedRefusal } from '../../src/errors.ts'
 
 describe('errors of calls', () => {
-  it('N9: a time-out says whether the call was executed', () => {
-    for (const waited of [
-      'no time was left for the call; it was not executed',
-      'its time was over before it was executed',
-      'the time of the running call is over; it was not sent',
-      'the call timed out before it was executed',
-      'the enclosing call has timed out, so this call was not sent',
-      'Kv.get@1: 5s were over; not executed'
-    ])
-      assert.equal(executedOf('DeadlineExceeded', waited), 'no', waited)
-    for (const sent of [
-      'no result within 5s; it is still running',
-      'no answer within 5s; it may have been executed',
-      'no answer within 5s; an earlier attempt: it starts; it may have been executed'
-    ])
-      assert.equal(executedOf('DeadlineExceeded', sent), 'maybe', sent)
+  const passed = (error: CallError): CallError => decodeError(encodeError(error, 100), 100) as CallError
+
+  it('N9: the outcome is a field, whatever the wording and the length of the message', () => {
+    for (const message of ['too late', 'the second part was not sent', `${'long '.repeat(50)}; not executed`]) {
+      assert.equal(passed(new CallError('Cancelled', message)).executed, 'maybe', message)
+      assert.equal(passed(new CallError('Cancelled', message, { executed: 'no' })).executed, 'no', message)
+    }
   })
 
-  it('N9: a stated outcome reaches the caller, whatever the wording and the length of the message', () => {
-    for (const executed of ['no', 'maybe'] as const)
-      for (const message of ['too late', 'the second part was not sent', `${'long '.repeat(50)}; not executed`]) {
-        const sent = encodeError(new CallError('Cancelled', message, { executed }), 100)
-        assert.ok(sent.message.length <= 100)
-        assert.equal((decodeError(sent, 100) as CallError).executed, executed, message)
-      }
+  it('N14: the kind of a crash is a field', () => {
+    for (const crash of ['out-of-memory', 'other', undefined] as const) {
+      const error = new CallError('OutcomeUnknown', "the object's process ended during the call", { crash })
+      assert.equal(passed(error).crash, crash)
+    }
   })
 
-  it('J3: a crash is read from the messages that every release sends', () => {
-    const crashOf = (message: string) =>
-      (decodeError({ family: 'call', name: 'OutcomeUnknown', message }) as CallError).crash
-    const crashed = "the object's process ended during the call"
-    assert.equal(crashOf(`${crashed}: it exited with code 1`), 'other')
-    assert.equal(crashOf(`Shop@1.buy: ${crashed}: it used 600 MiB of memory; 512 are allowed`), 'out-of-memory')
-    assert.equal(crashOf('the connection ended before the answer'), undefined)
-  })
-
-  it('N9: other errors say it by their name', () => {
-    const nested = 'Shop@1.buy: Unavailable: Seats does not serve now; not executed'
-    assert.equal(executedOf('ApplicationError', nested), 'maybe')
-    assert.equal(executedOf('OutcomeUnknown', nested), 'maybe')
-    assert.equal(executedOf('Unavailable', 'the disk is full'), 'no')
+  it('N9: some names imply that the call was not executed', () => {
+    assert.equal(passed(new CallError('Unavailable', 'the disk is full')).executed, 'no')
   })
 })
 

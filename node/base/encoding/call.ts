@@ -41,8 +41,13 @@ export interface Call {
   by?: string | undefined
   /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
-  /** The place of a nested call in the order of calls (SPEC V19). It is not sent to earlier releases, nor accepted from clients. */
+  /** The place of a nested call in the order of calls (SPEC V19). It is not accepted from clients. */
   position?: string | undefined
+  /**
+   * Whether a rehearsal has caused the call (SPEC Q48). Its code may never be installed, so the call is neither counted for the
+   * guards nor sampled. The mark is not accepted from clients.
+   */
+  isFromRehearsal?: boolean | undefined
   /** Whether this peer's gateway has received the call without a target (SPEC N29). It is not sent to other peers. */
   isFromGateway?: boolean | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */

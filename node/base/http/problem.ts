@@ -1,7 +1,6 @@
 /** Converts errors to HTTP responses in the problem details format (RFC 9457). */
 import type { ServerResponse } from 'node:http'
 import type { FastifyError } from 'fastify'
-import { PHRASES } from '../../../src/earlier-releases.ts'
 import { CallError, type CallErrorName, type Executed, encodeError } from '../../../src/errors.ts'
 import { tokensIn } from './message.ts'
 import { STATUS_CODES } from './node-http.ts'
@@ -132,7 +131,7 @@ export function withholdCause(problem: Problem): { shown: Problem; cause?: strin
   const text = PUBLIC_DETAILS.get(problem.title)
   if (text === undefined) return { shown: problem }
   const isUnexecuted = problem.status === 503 || problem.executed === 'no'
-  const detail = `${text}; ${isUnexecuted ? PHRASES.notExecuted : PHRASES.maybeExecuted}`
+  const detail = `${text}; ${isUnexecuted ? 'not executed' : 'it may have been executed'}`
   return { shown: { ...problem, detail }, cause: problem.detail }
 }
 

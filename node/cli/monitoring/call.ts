@@ -1,7 +1,6 @@
 /** Implements `call`, which calls one method in the same way as a client outside the fleet. */
 
 import { InvalidArgumentError } from 'commander'
-import { findPhrase } from '../../../src/earlier-releases.ts'
 import { CallError, Refusal, toRefusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget } from '../../../src/versions/author-api.ts'
 import type { Status } from '../../peer/status/report/status.ts'
@@ -40,7 +39,7 @@ function chooseTarget({ host, group, key, roster }: CallOptions): CallTarget['to
  */
 function missingVersion(error: unknown, { class: name, version }: CallRequest, newest: number): CallError | undefined {
   if (!(error instanceof CallError) || error.name !== 'Unavailable') return undefined
-  if (version <= newest || findPhrase(error.message, 'noSuchVersion')) return undefined
+  if (version <= newest) return undefined
   const text = `there is no version ${version} of ${name}: the newest upgrade is version ${newest}; not executed`
   return new CallError('Unavailable', text, { cause: error })
 }

@@ -115,7 +115,10 @@ export class Register<E extends Entry> {
     }
     const reason = failure instanceof Error ? ` (${failure.message})` : ''
     const text = `fewer than a majority of the group responded for ${JSON.stringify(cell)}${reason}; try again with the same id`
-    throw new CallError('OutcomeUnknown', text, { cause: failure })
+    throw new CallError('OutcomeUnknown', text, {
+      crash: (failure as Partial<CallError> | undefined)?.crash,
+      cause: failure
+    })
   }
 
   /** Repeats a read-only request while too few members respond, for at most `patienceMs`. */

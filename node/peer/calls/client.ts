@@ -9,6 +9,7 @@ import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, type Parts, sizeOf } from '../../base/encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { Deadlines, InFlight } from '../process-protocol/in-flight.ts'
+import { fromEarlierError, toEarlierCall } from './earlier-releases.ts'
 import {
   costOf,
   decodeErrorFrame,
@@ -44,8 +45,8 @@ interface PendingCall extends Sendable {
 
 export interface CallWire {
   readonly wire: Wire
-  /** Whether the callee understands the position of a call. An earlier release would close the wire. */
-  readonly hasPositions: boolean
+  /** Whether the wire has a protocol of 0.11.0. */
+  readonly isEarlier: boolean
 }
 
 /**
@@ -71,15 +72,15 @@ export class CallClient {
       )
   )
   readonly #headSeen: HeadSeen
-  readonly #hasPositions: boolean
+  readonly #isEarlier: boolean
   #waitingBytes = 0
   #usedCredit = 0
   #lastId = 0
   #inFlight = 0
   #idleSince = performance.now()
 
-  constructor({ wire, hasPositions }: CallWire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
-    this.#hasPositions = hasPositions
+  constructor({ wire, isEarlier }: CallWire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
+    this.#isEarlier = isEarlier
     this.#wire = wire
     this.#headSeen = headSeen
     this.#batch = new WriteBatch(wire, header)
@@ -115,8 +116,7 @@ export class CallClient {
   call(call: Call): Promise<Encoded> {
     return new Promise((resolve, reject) => {
       const id = ++this.#lastId
-      const isUnderstood = this.#hasPositions || call.position === undefined
-      const frame = writeCall(isUnderstood ? call : { ...call, position: undefined }, id)
+      const frame = writeCall(this.#isEarlier ? toEarlierCall(call) : call, id)
       const { signal, timeoutMs } = call
       const cancel =
         signal === undefined ? undefined : () => this.#abandon(pending, 'Cancelled', 'cancelled by its caller')
@@ -213,7 +213,7 @@ export class CallClient {
     this.#usedCredit -= pending.cost
     if (this.#end(pending)) {
       if (frame.kind === 'reply') pending.resolve(frame.value)
-      else pending.reject(decodeErrorFrame(frame))
+      else pending.reject(decodeErrorFrame(this.#isEarlier ? fromEarlierError(frame) : frame))
     }
     this.#sendWaiting()
   }

@@ -10,6 +10,7 @@ import { repeat } from '../../base/os/repeating.ts'
 import type { Wires } from '../network/network.ts'
 import type { Wire } from '../network/wire.ts'
 import { CallClient, type CallWire } from './client.ts'
+import { EARLIER_CLIENT_PROTOCOL, EARLIER_PEER_PROTOCOL } from './earlier-releases.ts'
 import type { Admit, CallerQueue, CallServer, Serve } from './server.ts'
 import { type HeadSeen, type HeadSource, LogHeadHeader, type TicketSource } from './write-batch.ts'
 
@@ -30,10 +31,8 @@ export interface CallsInit {
   idleMs?: number
 }
 
-const PLAIN_PROTOCOL = 'call/1.1.0'
-/** It adds the position of a nested call (SPEC N21). */
-const NESTED_PROTOCOL = 'call/1.2.0'
-export const CALL_PROTOCOLS: readonly string[] = [NESTED_PROTOCOL, PLAIN_PROTOCOL]
+const PROTOCOL = 'call/1.3.0'
+export const CALL_PROTOCOLS: readonly string[] = [PROTOCOL, EARLIER_PEER_PROTOCOL, EARLIER_CLIENT_PROTOCOL]
 /** The timeout for dialling and opening a wire. It is short enough to leave time for trying another replica. */
 const CONNECT_MS = 3_000
 /** The suggested retry delay for an unreachable peer, which may be restarting. */
@@ -102,12 +101,13 @@ export class Calls {
   async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
     // The server is imported lazily because programs that only make calls do not need it.
     const { CallerQueue, CallServer } = await import('./server.ts')
-    const accept = (wire: Wire): void => {
+    const accept = (wire: Wire, isEarlier: boolean): void => {
       if (this.#isClosed) return wire.abort('this peer is stopping')
       const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
       this.#queues.set(wire.peer, queue)
       const server = new CallServer({
         wire,
+        isEarlier,
         queue,
         header: new LogHeadHeader(this.#head),
         headSeen: this.#headSeen,
@@ -118,7 +118,9 @@ export class Calls {
       })
       this.#servers.add(server)
     }
-    await Promise.all(CALL_PROTOCOLS.map((name) => this.#init.wires.serve(name, accept)))
+    await Promise.all(
+      CALL_PROTOCOLS.map((name) => this.#init.wires.serve(name, (wire) => accept(wire, name !== PROTOCOL)))
+    )
   }
 
   /**
@@ -150,18 +152,18 @@ export class Calls {
     }
   }
 
-  /** Opens a wire with the newest protocol that both ends need. Only peers make nested calls. */
+  /** Opens a wire with the newest protocol that the callee has. */
   async #open(peer: string, addresses: string[]): Promise<CallWire> {
     const signal = AbortSignal.timeout(CONNECT_MS)
     const open = (name: string): Promise<Wire> => this.#init.wires.wire(peer, addresses, name, signal)
-    const isPeer = this.#init.head !== undefined
     try {
-      if (isPeer) return { wire: await open(NESTED_PROTOCOL), hasPositions: true }
+      return { wire: await open(PROTOCOL), isEarlier: false }
     } catch (error) {
       const isUnsupported = error instanceof Refusal && error.name === 'WrongFleet'
       if (!isUnsupported) throw error
     }
-    return { wire: await open(PLAIN_PROTOCOL), hasPositions: false }
+    const isPeer = this.#init.head !== undefined
+    return { wire: await open(isPeer ? EARLIER_PEER_PROTOCOL : EARLIER_CLIENT_PROTOCOL), isEarlier: true }
   }
 
   async #connect(peer: string, addresses: string[]): Promise<CallClient> {

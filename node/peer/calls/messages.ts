@@ -1,6 +1,7 @@
 /**
  * Encodes and validates the messages of the call protocol (SPEC N8, N21). A call or a result is an array of fields followed by
- * an opaque payload, which intermediate peers do not decode. All other messages are maps.
+ * an opaque payload, which intermediate peers do not decode. All other messages are maps. Unknown fields and flags are ignored, so
+ * that a later release can add some. One that must not be ignored needs a new version of the protocol.
  */
 
 import { z } from 'zod'
@@ -21,8 +22,8 @@ export const MAX_FRAME_BYTES = MAX_PAYLOAD_BYTES + 4096
 export const WINDOW_BYTES = 16 * 1024 * 1024
 /** The minimum credit that a call uses. Because of this minimum, the window also limits the number of calls in flight to 4096. */
 export const MIN_COST_BYTES = 4096
-const MAX_TEXT = 1000
-/** The limit on the items of a message, apart from its arguments or its result. Valid messages have fewer than twenty. */
+export const MAX_TEXT = 1000
+/** The limit on the items of a message, apart from its arguments or its result. Those of this release have about twenty. */
 const MAX_ITEMS = 64
 
 /** A call together with the id that identifies it on the wire. */
@@ -30,20 +31,22 @@ export type CallFrame = Call & { kind: 'call'; id: number }
 export type ReplyFrame = { kind: 'reply'; id: number; value: Encoded }
 
 const id = z.int().min(1).max(Number.MAX_SAFE_INTEGER)
-const head = z.strictObject({ kind: z.literal('head'), head: headSchema, statements: z.string().max(64) })
+const head = z.object({ kind: z.literal('head'), head: headSchema, statements: z.string().max(64) })
 const fromCaller = z.discriminatedUnion('kind', [
-  z.strictObject({ kind: z.literal('cancel'), id }),
+  z.object({ kind: z.literal('cancel'), id }),
   head,
-  z.strictObject({ kind: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) })
+  z.object({ kind: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) })
 ])
 const fromCallee = z.discriminatedUnion('kind', [
-  z.strictObject({
+  z.object({
     kind: z.literal('error'),
     id,
     name: z.string().refine((name) => CALL_ERROR_NAMES.has(name), 'expected the name of a call error'),
     text: z.string().max(MAX_TEXT),
     retryAfterMs: z.int().min(0).max(MAX_TIMEOUT_MS).optional(),
-    serves: z.tuple([z.int().min(0), z.int().min(0)]).optional()
+    serves: z.tuple([z.int().min(0), z.int().min(0)]).optional(),
+    executed: z.enum(['no', 'maybe']).optional(),
+    crash: z.enum(['out-of-memory', 'other']).optional()
   }),
   head
 ])
@@ -56,8 +59,8 @@ const isArray = (payload: Uint8Array): boolean => payload[0]! >> 5 === ARRAY
 /** Flags of a call. */
 const HELD = 1
 const OBSERVERS_ONLY = 2
-/** A call has seven required fields. Four optional fields may follow, each of which may be null, and then the position. */
-const FIELD_COUNTS: readonly number[] = [7, 11, 12]
+const FROM_REHEARSAL = 4
+const MAX_FLAGS = 2 ** 31 - 1
 
 /** @throws Refusal Malformed */
 export const readFromCaller = (payload: Uint8Array): FromCaller =>
@@ -71,11 +74,8 @@ function readCall(payload: Uint8Array): CallFrame {
   const { value, end } = decodeFirst(payload, MAX_ITEMS)
   const fields = value as any[]
   const [id, className, version, method, callId, timeoutMs, flags, entry, object, by, simulates, position] = fields
-  const isFrame =
-    FIELD_COUNTS.includes(fields.length) &&
-    isWithin(id, 1, Number.MAX_SAFE_INTEGER) &&
-    isWithin(flags, 0, HELD + OBSERVERS_ONLY)
-  if (!isFrame) throw new Refusal('Malformed', 'malformed call: its id, flags or number of fields is invalid')
+  const isFrame = isWithin(id, 1, Number.MAX_SAFE_INTEGER) && isWithin(flags, 0, MAX_FLAGS)
+  if (!isFrame) throw new Refusal('Malformed', 'malformed call: its id or its flags are invalid')
   const frame: CallFrame = {
     kind: 'call',
     id,
@@ -87,11 +87,12 @@ function readCall(payload: Uint8Array): CallFrame {
     timeoutMs,
     held: (flags & HELD) !== 0,
     observersOnly: (flags & OBSERVERS_ONLY) !== 0,
+    isFromRehearsal: (flags & FROM_REHEARSAL) === 0 ? undefined : true,
     entry: entry ?? undefined,
     object: object ?? undefined,
     by: by ?? undefined,
     simulates: simulates ?? undefined,
-    position
+    position: position ?? undefined
   }
   const fault = faultIn(frame)
   if (fault !== undefined) throw new Refusal('Malformed', `malformed call: ${fault}`)
@@ -100,17 +101,17 @@ function readCall(payload: Uint8Array): CallFrame {
 
 function readReply(payload: Uint8Array): ReplyFrame {
   const { value, end } = decodeFirst(payload, MAX_ITEMS)
-  const fields = value as number[]
-  const id = fields[0]!
-  if (fields.length !== 1 || !isWithin(id, 1, Number.MAX_SAFE_INTEGER))
-    throw new Refusal('Malformed', 'malformed result: expected a single field containing the call id')
+  const id = (value as number[])[0]!
+  if (!isWithin(id, 1, Number.MAX_SAFE_INTEGER))
+    throw new Refusal('Malformed', 'malformed result: its first field is not the id of a call')
   return { kind: 'reply', id, value: Encoded.from(payload.subarray(end)) }
 }
 
 /** Throws CallError `PayloadTooLarge`. */
 export function writeCall(call: Call, id: number): Parts {
   const { entry, object, by, simulates, position } = call
-  const flags = (call.held ? HELD : 0) + (call.observersOnly ? OBSERVERS_ONLY : 0)
+  const flags =
+    (call.held ? HELD : 0) + (call.observersOnly ? OBSERVERS_ONLY : 0) + (call.isFromRehearsal ? FROM_REHEARSAL : 0)
   const timeoutMs = Math.max(0, Math.round(call.timeoutMs))
   const fields: unknown[] = [id, call.class, call.version, call.method, call.callId, timeoutMs, flags]
   if ((entry ?? object ?? by ?? simulates ?? position) !== undefined)
@@ -136,20 +137,22 @@ export const writeFrame = (frame: z.infer<typeof fromCaller> | z.infer<typeof fr
 
 export const costOf = (bytes: number): number => Math.max(bytes, MIN_COST_BYTES)
 
-type ErrorFrame = Extract<FromCallee, { kind: 'error' }>
+export type ErrorFrame = Extract<FromCallee, { kind: 'error' }>
 
 /**
  * Encodes an error thrown by an object's code. An error that has the name of a call error keeps that name. Any other error
  * becomes an `ApplicationError`.
  */
 export function errorFrame(id: number, error: unknown): ErrorFrame {
-  const { name, message: text, retryAfterMs, serves } = encodeError(error, MAX_TEXT)
-  if (!CALL_ERROR_NAMES.has(name)) return { kind: 'error', id, name: 'ApplicationError', text }
+  const { name, message: text, retryAfterMs, serves, executed = 'maybe', crash } = encodeError(error, MAX_TEXT)
+  if (!CALL_ERROR_NAMES.has(name)) return { kind: 'error', id, name: 'ApplicationError', text, executed: 'maybe' }
   return {
     kind: 'error',
     id,
     name,
     text,
+    executed,
+    ...(crash === undefined ? {} : { crash }),
     // Clamp the value, because an invalid frame would make the remote end abort the wire and every call on it.
     ...(retryAfterMs === undefined ? {} : { retryAfterMs: Math.min(Math.round(retryAfterMs), MAX_TIMEOUT_MS) }),
     ...(serves === undefined ? {} : { serves: [...serves] })
@@ -157,5 +160,5 @@ export function errorFrame(id: number, error: unknown): ErrorFrame {
 }
 
 /** Decodes an error frame. The cast is safe because the frame's schema accepts only names of call errors. */
-export const decodeErrorFrame = ({ name, text, retryAfterMs, serves }: ErrorFrame): CallError =>
-  decodeError({ family: 'call', name, message: text, retryAfterMs, serves }) as CallError
+export const decodeErrorFrame = ({ text, ...fields }: ErrorFrame): CallError =>
+  decodeError({ ...fields, family: 'call', message: text }) as CallError

@@ -6,7 +6,6 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { PHRASES, withoutOutcome } from '../../../src/earlier-releases.ts'
 import { CallError, notExecuted } from '../../../src/errors.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import { formatOption, option, step, upstart } from '../../../src/remedy.ts'
@@ -457,18 +456,16 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
   return new CallError('Unavailable', `${message} (tried for ${exactDuration(timeoutMs)})${pinned}`, options)
 }
 
-/**
- * Combines a call's final error with the results of earlier attempts. The message ends with the outcome of the whole call
- * rather than the outcome of the last attempt.
- */
+/** Combines a call's final error with the results of earlier attempts. */
 function finalError({ unknown, refusal }: Attempts, error: CallError): CallError {
   if (unknown !== undefined) {
-    const later = `a later attempt: ${error.name}: ${withoutOutcome(error.message)}`
-    return new CallError('OutcomeUnknown', `${unknown.message}; ${later}; ${PHRASES.maybeExecuted}`, { cause: error })
+    const later = `a later attempt: ${error.name}: ${error.message}`
+    const text = `${unknown.message} (${later}); the call may have been executed`
+    return new CallError('OutcomeUnknown', text, { crash: unknown.crash, cause: error })
   }
   if (error.name !== 'DeadlineExceeded' || refusal === undefined) return error
-  const outcome = error.executed === 'no' ? PHRASES.notExecuted : PHRASES.maybeExecuted
-  const text = `${withoutOutcome(error.message)}; an earlier attempt: ${withoutOutcome(refusal.message)}; ${outcome}`
+  const outcome = error.executed === 'no' ? 'neither attempt was executed' : 'the last attempt may have been executed'
+  const text = `${error.message} (an earlier attempt: ${refusal.message}); ${outcome}`
   return new CallError('DeadlineExceeded', text, { executed: error.executed, cause: error })
 }
 
@@ -522,7 +519,7 @@ export function unknownClass(className: string, version: number, known: readonly
   }
   const versions = known.filter(({ object }) => named.some((one) => one.object === object))
   const listed = versions.map((one) => `${one.name} ${one.version}`).join(', ')
-  return `service ${className} ${PHRASES.noSuchVersion} ${version}; known here: ${listed}`
+  return `service ${className} has no version ${version}; known here: ${listed}`
 }
 
 /**

@@ -1,11 +1,12 @@
 /** The serving end of a wire (SPEC N8, N9). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
-import { CallError, Refusal } from '../../../src/errors.ts'
+import { CallError, notExecuted, Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CallSignal, CallWait, ReceivedCall } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, type Parts, PREFIX_BYTES } from '../../base/encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { Deadlines, InFlight } from '../process-protocol/in-flight.ts'
+import { hasEarlierMark, toEarlierError } from './earlier-releases.ts'
 import {
   type CallFrame,
   costOf,
@@ -123,6 +124,8 @@ const RETRY_AFTER_MS = 500
 
 export interface CallServerInit {
   wire: Wire
+  /** Whether the wire has a protocol of 0.11.0. */
+  isEarlier: boolean
   queue: CallerQueue
   header: LogHeadHeader
   headSeen: HeadSeen
@@ -209,6 +212,7 @@ export class CallServer {
     if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is already in flight`)
     if (this.#usedCredit + cost > WINDOW_BYTES)
       throw new Refusal('Oversize', 'the caller sent more data than the flow control window allows')
+    if (this.#init.isEarlier) frame.isFromRehearsal = hasEarlierMark(frame)
     const signal = new ReceivedCallSignal()
     // Reuse the frame object as the call, to avoid a copy.
     const call = frame as unknown as Received
@@ -246,8 +250,13 @@ export class CallServer {
 
   /** Sends the error to a caller that is not admitted, and closes the wire unless earlier calls are still running. */
   #refuse(id: number, error: CallError): void {
-    this.#wire.send(writeFrame(errorFrame(id, error)))
+    this.#wire.send(this.#writeError(id, error))
     if (this.#calls.size === 0) void this.#wire.close()
+  }
+
+  #writeError(id: number, error: unknown): Uint8Array {
+    const frame = errorFrame(id, error)
+    return writeFrame(this.#init.isEarlier ? toEarlierError(frame) : frame)
   }
 
   async #execute(running: RunningCall): Promise<void> {
@@ -270,7 +279,7 @@ export class CallServer {
       if (this.#isOpen(running)) this.#answer(running, writeReply(running.call, value))
     } catch (error) {
       // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
-      if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
+      if (this.#isOpen(running)) this.#answer(running, [this.#writeError(running.id, error)])
     }
     if (wait.hasBegun) this.#waitingCredit -= running.cost
     else this.#init.queue.end()
@@ -296,14 +305,13 @@ export class CallServer {
   /** Cancels a call. A queued call gets its response immediately. A running call is aborted and responds when it finishes. */
   #cancel(id: number): void {
     const running = this.#calls.get(id)
-    const error = new CallError('Cancelled', 'cancelled by its caller')
-    if (running?.isStarted) running.signal.abort(error)
-    else if (running !== undefined) this.#stop(running, error)
+    if (running?.isStarted) running.signal.abort(new CallError('Cancelled', 'cancelled by its caller'))
+    else if (running !== undefined) this.#stop(running, notExecuted('Cancelled', 'cancelled by its caller'))
   }
 
   #stop(running: RunningCall, error: CallError): void {
     running.signal.abort(error)
-    if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
+    if (this.#isOpen(running)) this.#answer(running, [this.#writeError(running.id, error)])
   }
 
   /** Sends a response, which also releases the call's credit. */

@@ -1,5 +1,5 @@
 /** Timeouts for requests to hosted processes and for calls. */
-import { CallError, notExecuted } from '../../../src/errors.ts'
+import { CallError, type Executed, notExecuted } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { HostCall } from './host.ts'
 
@@ -27,8 +27,13 @@ export function checkAwaited({ timeoutMs, signal }: Awaited): void {
   if (signal?.aborted) throw notExecuted('Cancelled', 'cancelled before it was executed')
 }
 
+type Interruption = 'Cancelled' | 'DeadlineExceeded'
+
+export const interruption = (name: Interruption, why: string, executed: Executed): CallError =>
+  new CallError(name, `${why}; ${executed === 'no' ? 'not executed' : 'it may have been executed'}`, { executed })
+
 /** Calls `end` when the call times out or is cancelled. Returns a function that stops watching. */
-export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallError) => void): () => void {
+export function onDeadline({ timeoutMs, signal }: Awaited, end: (name: Interruption, why: string) => void): () => void {
   const stop = (): void => {
     if (timer !== undefined) clearTimeout(timer)
     signal?.removeEventListener('abort', over)
@@ -36,14 +41,8 @@ export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallErro
   const over = (): void => {
     stop()
     const isCancelled = signal?.aborted && (signal.reason as Error | null)?.name !== 'DeadlineExceeded'
-    end(
-      isCancelled
-        ? new CallError('Cancelled', 'cancelled; it may have been executed')
-        : new CallError(
-            'DeadlineExceeded',
-            `no response within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
-          )
-    )
+    if (isCancelled) end('Cancelled', 'cancelled')
+    else end('DeadlineExceeded', `no response within ${exactDuration(Math.round(timeoutMs))}`)
   }
   const timer = signal?.includesDeadline ? undefined : setTimeout(over, timeoutMs)
   signal?.addEventListener('abort', over, ONCE)

@@ -119,7 +119,16 @@ export interface TransformPlan extends ApplicationSetting {
 /** The fields of a call that an object's process needs. */
 export type HostCall = Pick<
   Call,
-  'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs' | 'isFromGateway' | 'position'
+  | 'version'
+  | 'method'
+  | 'args'
+  | 'callId'
+  | 'held'
+  | 'simulates'
+  | 'timeoutMs'
+  | 'isFromGateway'
+  | 'position'
+  | 'isFromRehearsal'
 > & {
   signal?: CallSignal | undefined
   /** The calling peer or client. An object's capacity is shared fairly among its callers. */

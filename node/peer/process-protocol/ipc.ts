@@ -4,21 +4,12 @@
  * written together. An `Encoded` value is passed through without decoding if it is the last argument or the response.
  */
 import type { Duplex } from 'node:stream'
-import { withoutOutcome } from '../../../src/earlier-releases.ts'
-import {
-  CallError,
-  type CallErrorName,
-  decodeError,
-  type Executed,
-  encodeError,
-  notExecuted,
-  Refusal
-} from '../../../src/errors.ts'
+import { CallError, decodeError, type Executed, encodeError, INTERRUPTIONS, Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { decodeFirst } from '../../base/encoding/cbor.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, frameOf, frameWith, type Parts, sizeOf } from '../../base/encoding/frames.ts'
-import { checkAwaited, onDeadline } from './deadlines.ts'
+import { checkAwaited, interruption, onDeadline } from './deadlines.ts'
 import type { HostCall } from './host.ts'
 import { InFlight } from './in-flight.ts'
 import { RateLimit, type ThrottledLog, throttled } from './log-throttle.ts'
@@ -150,12 +141,8 @@ export class IpcChannel {
       }
       pending.begun = begun
       pending.wait = call.wait
-      pending.stop = onDeadline(call, (error) => {
-        reject(
-          pending.sent
-            ? error
-            : notExecuted(error.name as CallErrorName, `${withoutOutcome(error.message)}; not executed`)
-        )
+      pending.stop = onDeadline(call, (name, why) => {
+        reject(interruption(name, why, pending.sent ? 'maybe' : 'no'))
         this.#pending.delete(pending.id)
         if (!pending.sent) return this.#withdraw(pending)
         if (pending.begun !== undefined) this.#unbegun.set(pending.id, pending)
@@ -338,13 +325,14 @@ export class IpcChannel {
     this.#answer(id, kind, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
   }
 
-  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves, adapter, executed]: unknown[]): Error {
+  #errorOf({ kind }: PendingRequest, fields: unknown[]): Error {
+    const [family, name, sent, retryAfterMs, serves, adapter, claimed, crash] = fields
     const { mask } = this.#init
     const isResponse = CALLS.has(kind) && name !== 'ApplicationError'
     const message = mask === undefined || isResponse ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
-    const error = decodeError({ family, name, message, retryAfterMs, serves, adapter }, MAX_ERROR_LENGTH)
-    // Only the daemon's word counts. Hosted code may pass on the error of a nested call after it has done other work.
-    return kind === 'outward' && executed === 'no' ? Object.assign(error, { executed }) : error
+    // Hosted code may pass on the error of a nested call after it has done other work. A chain never passes on an interruption.
+    const executed = kind === 'outward' || INTERRUPTIONS.has(String(name)) ? claimed : undefined
+    return decodeError({ family, name, message, retryAfterMs, serves, adapter, executed, crash }, MAX_ERROR_LENGTH)
   }
 
   #answer(id: number, kind: string, handler: Handlers[string], args: unknown[], cost: number): void {
@@ -391,9 +379,8 @@ function tooMany(): CallError {
 }
 
 function failure(id: number, error: unknown): unknown[] {
-  const { family, name, message, retryAfterMs, serves, adapter } = encodeError(error, MAX_ERROR_LENGTH)
-  const executed = error instanceof CallError ? error.executed : undefined
-  return [id, 'fail', family, name, message, retryAfterMs, serves, adapter, executed]
+  const { family, name, message, retryAfterMs, serves, adapter, executed, crash } = encodeError(error, MAX_ERROR_LENGTH)
+  return [id, 'fail', family, name, message, retryAfterMs, serves, adapter, executed, crash]
 }
 
 /**

@@ -178,8 +178,22 @@ export class ChildObject implements ObjectProcess {
   call(call: HostCall): Promise<Encoded> {
     const { version, method, args, callId, held, timeoutMs, simulates = null, continues = false, caller = null } = call
     const position = call.position ?? null
+    const isFromRehearsal = call.isFromRehearsal === true
     const mayWait = call.wait?.isAllowed ?? true
-    const fields = [version, method, callId, held, timeoutMs, simulates, continues, position, mayWait, caller, args]
+    const fields = [
+      version,
+      method,
+      callId,
+      held,
+      timeoutMs,
+      simulates,
+      continues,
+      position,
+      mayWait,
+      caller,
+      isFromRehearsal,
+      args
+    ]
     const { conversation } = this.#hosted
     // Raw HTTP requests bypass the lanes. A request consists of several calls, and the later calls must not be refused because
     // of load. The program has its own queue.

@@ -89,6 +89,7 @@ const outwardCallSchema = z.strictObject({
   held: z.boolean(),
   timeoutMs: z.number().min(0).max(3_600_000),
   observersOnly: z.boolean(),
+  isFromRehearsal: z.boolean().optional(),
   position: z.string().optional(),
   simulates: versionSchema.optional(),
   shippedBy: versionSchema.optional()

@@ -594,6 +594,7 @@ type CallArguments = [
   position: string | null,
   mayWait: boolean,
   caller: string | null,
+  isFromRehearsal: boolean,
   args: Encoded
 ]
 
@@ -614,14 +615,38 @@ export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress 
   const tickets = new Tickets(progress)
   return {
     call: (fields: CallArguments, id) => {
-      const [version, method, callId, held, timeoutMs, simulated, continues, nested, mayWait, caller, encodedArgs] =
-        fields
+      const [
+        version,
+        method,
+        callId,
+        held,
+        timeoutMs,
+        simulated,
+        continues,
+        nested,
+        mayWait,
+        caller,
+        isFromRehearsal,
+        encodedArgs
+      ] = fields
       const ticket = new Ticket(tickets, id, encodedArgs.bytes.byteLength, mayWait)
       const leftMs = countdown(timeoutMs)
       const simulates = simulated ?? undefined
       const args = encodedArgs.value as Value[]
       const position = nested ?? undefined
-      const call = { version, method, args, callId, held, ticket, leftMs, simulates, continues, position }
+      const call = {
+        version,
+        method,
+        args,
+        callId,
+        held,
+        ticket,
+        leftMs,
+        simulates,
+        continues,
+        position,
+        isFromRehearsal
+      }
       const answer = runtime().call(call)
       if (!(answer instanceof Promise)) return encoded(answer, method)
       tickets.add(ticket)

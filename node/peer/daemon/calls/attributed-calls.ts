@@ -7,11 +7,10 @@ import type { EventOf } from '../../../../src/overlay/protocol/events.ts'
 import type { Call } from '../../../base/encoding/call.ts'
 import { isCancellation } from '../../calls/call-counter.ts'
 import { faultText } from './call-metrics.ts'
-import { isFromRehearsal } from './rehearsal-calls.ts'
 import { isFault } from './served-calls.ts'
 
 type Row<Counts> = { -readonly [Field in keyof Counts]: Counts[Field] }
-type CountedCall = Pick<Call, 'version' | 'method' | 'by'> & Partial<Pick<Call, 'callId'>>
+type CountedCall = Pick<Call, 'version' | 'method' | 'by' | 'isFromRehearsal'>
 
 /** Callers choose the names of methods and versions, so a window ignores any further ones. */
 const MAX_ROWS = 256
@@ -49,7 +48,7 @@ export class AttributedCalls {
    * @param executed the version to which the adapters on this peer have translated the call
    */
   count(object: string, call: CountedCall, executed: number, isSent: boolean, error?: unknown): void {
-    if (call.method === HTTP_METHOD || isCancellation(error) || isFromRehearsal(call)) return
+    if (call.method === HTTP_METHOD || isCancellation(error) || call.isFromRehearsal) return
     const { version: called, by = '' } = call
     if (error === undefined)
       for (const row of this.#frequent) {

@@ -19,7 +19,6 @@ import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
 import { maxWaitMs } from './object-service.ts'
-import { isFromRehearsal } from './rehearsal-calls.ts'
 import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
 /**
@@ -67,7 +66,7 @@ export class IncomingCalls {
 
   /** Rejects with CallError. */
   async call(received: ReceivedCall): Promise<Encoded> {
-    const call = this.#withoutFalsePosition(received)
+    const call = this.#withoutFalseClaims(received)
     const deadline = performance.now() + call.timeoutMs
     this.#checkRemoved(call)
     const served = this.#findServed(call)
@@ -83,7 +82,7 @@ export class IncomingCalls {
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call
     // Report the use before making the call, because a client depends on the version even if its calls fail.
-    if (!isFromRehearsal(call)) this.reportCalled(object, call)
+    if (!call.isFromRehearsal) this.reportCalled(object, call)
     timely.caller = this.#describeCaller(call)
     try {
       const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
@@ -107,10 +106,14 @@ export class IncomingCalls {
     return this.#init.peer.objects.get(object)?.state.current?.version ?? 0
   }
 
-  /** Only peers make nested calls, so a client cannot get its call served during a drain (SPEC V19). */
-  #withoutFalsePosition(call: ReceivedCall): ReceivedCall {
-    if (call.position === undefined || this.#init.authorization.isMember(call.from, call.ticket)) return call
-    return { ...call, position: undefined }
+  /**
+   * Only peers make nested calls and rehearse. A client can therefore neither get its call served during a drain (SPEC V19), nor hide
+   * it from the guards (SPEC Q48).
+   */
+  #withoutFalseClaims(call: ReceivedCall): ReceivedCall {
+    const hasClaims = call.position !== undefined || call.isFromRehearsal === true
+    if (!hasClaims || this.#init.authorization.isMember(call.from, call.ticket)) return call
+    return { ...call, position: undefined, isFromRehearsal: false }
   }
 
   #checkRemoved({ class: className, version }: ReceivedCall): void {

@@ -13,7 +13,6 @@ import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import type { HostCall, ObjectProcess, Stopped } from '../../process-protocol/host.ts'
 import { HeldResponses } from './held-responses.ts'
 import type { PassedRequests } from './passed-requests.ts'
-import { isFromRehearsal } from './rehearsal-calls.ts'
 import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { sendPollCall } from './tunnelled-polls.ts'
@@ -429,7 +428,7 @@ export class ObjectService {
       try {
         if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
       } catch (error) {
-        if (boundMs === undefined && !isFromRehearsal(call)) this.countRefusal(call.version, error)
+        if (boundMs === undefined && !call.isFromRehearsal) this.countRefusal(call.version, error)
         throw error
       }
       const { running } = this
@@ -491,7 +490,7 @@ export class ObjectService {
 
   /** Returns a callback that counts the call when it finishes. */
   #watch(running: Running, call: HostCall, begun: number): OnEnded | undefined {
-    if (isFromRehearsal(call)) return undefined
+    if (call.isFromRehearsal) return undefined
     const counter = this.#init.served?.counterOf(this.#object, running, call.version)
     if (counter === undefined) return undefined
     if (call.method === HTTP_METHOD) return this.#tunnelled.onCall(call.args, counter, running)

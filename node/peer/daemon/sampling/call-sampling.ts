@@ -4,7 +4,6 @@ import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import { type Headers, isEndless } from '../../../base/http/message.ts'
 import type { HostCall } from '../../process-protocol/host.ts'
-import { isFromRehearsal } from '../calls/rehearsal-calls.ts'
 import { fingerprintOf } from './fingerprint.ts'
 import { MAX_REQUEST_BYTES, type RequestSample } from './request-sample.ts'
 import { type Asked, accessOf, admit, MAX_RESPONSE_BYTES, toRequest } from './sampling.ts'
@@ -19,7 +18,7 @@ export function sampleCall(
   result: Promise<Encoded>,
   describe: () => LineageVersion | undefined
 ): void {
-  if (isFromRehearsal(call)) return
+  if (call.isFromRehearsal) return
   const begun = performance.now()
   const hasTurn = sample.takeTurn(begun)
   const { version, method, args, callId } = call

@@ -7,7 +7,6 @@ import type { GroupMember } from '../../../../src/versions/author-api.ts'
 import type { Call } from '../../../base/encoding/call.ts'
 import { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { Candidate, Router } from '../../../peer/calls/router.ts'
-import { REHEARSAL_ID_PREFIX } from '../../../peer/daemon/calls/rehearsal-calls.ts'
 import type { DirectCalls } from '../../../peer/daemon/platform.ts'
 import type { FleetAccess, FleetReply, FleetRequest, Withheld } from '../fleet/fleet-access.ts'
 
@@ -81,7 +80,7 @@ export class FleetReader implements FleetAccess {
     if (this.#bytes >= MAX_BYTES) return withheld('budget')
     const { object: by, signal } = this.#init
     if (signal.aborted) return withheld('refused')
-    const rights = { by, observersOnly: true, callId: REHEARSAL_ID_PREFIX + randomUUID() }
+    const rights = { by, observersOnly: true, isFromRehearsal: true, callId: randomUUID() }
     try {
       const call = { ...named, ...rights, args: Encoded.from(args), timeoutMs: Math.min(timeoutMs, SLOW_MS) }
       const { bytes } = await this.#router.route(call, to)

@@ -323,7 +323,8 @@ for (const [name, create] of forms) {
         ['no frame', framed({ kind: 'gift' })],
         ['a frame beyond the limit', Uint8Array.from([0xff, 0xff, 0xff, 0xff])],
         ['a class of no name', framed(fields.with(1, '__proto__'), [])],
-        ['a field too many', framed([...fields, null], [])],
+        ['a field too few', framed(fields.slice(0, -1), [])],
+        ['more fields than the limit', framed([...fields, ...Array(64).fill(null)], [])],
         ['no arguments', framed(fields)],
         ['arguments that are no array', framed(fields, 'x')],
         ['arguments that are no plain value', frame(Buffer.concat([encode(fields), Buffer.of(0xff)]), 100)],
@@ -335,7 +336,7 @@ for (const [name, create] of forms) {
       record(evil)
       try {
         for (const [what, bytes] of wrong) {
-          const wire: Wire = await evil.wire(b.network.peer, b.network.addresses(), 'call/1.1.0')
+          const wire: Wire = await evil.wire(b.network.peer, b.network.addresses(), 'call/1.3.0')
           const closed: string[] = []
           wire.listen({ data: () => undefined, closed: () => closed.push(what) })
           wire.send(bytes)
@@ -402,6 +403,21 @@ describe('calls: frames', () => {
     assert.deepEqual(Buffer.concat(writeReply(frame as CallFrame, Encoded.of(value))), bytesOf('reply'))
   })
 
+  it('N21: unknown fields and flags are ignored', () => {
+    const bytesOf = (...values: unknown[]): Buffer => Buffer.concat(values.map(encode))
+    const readCall = (fields: unknown[]): object => said({ ...readFromCaller(bytesOf(fields, [])), args: undefined })
+    const fields = [1, 'Kv', 2, 'get', 'one', 250, 1]
+    const later = [...fields.with(6, 1 + 64), ...Array(5).fill(null), { via: 'gateway' }]
+    assert.deepEqual(readCall(later), readCall(fields))
+    assert.equal((readFromCallee(bytesOf([1, 'later'], 'value')) as ReplyFrame).value.value, 'value')
+    for (const [read, known] of [
+      [readFromCaller, { kind: 'cancel', id: 1 }],
+      [readFromCaller, { kind: 'ticket', ticket: 'text' }],
+      [readFromCallee, { kind: 'error', id: 1, name: 'Cancelled', text: 'no', executed: 'no' }]
+    ] as const)
+      assert.deepEqual(read(bytesOf({ ...known, later: [1] })), known)
+  })
+
   it('N8: every call is read as it was written, and other bytes are refused', () => {
     const name = fc
       .stringMatching(/^[A-Za-z][A-Za-z0-9_]{0,20}$/)
@@ -417,6 +433,7 @@ describe('calls: frames', () => {
       callId: fc.string({ minLength: 1, maxLength: 200 }),
       held: fc.boolean(),
       observersOnly: fc.boolean(),
+      isFromRehearsal: fc.constantFrom(undefined, true),
       entry: fc.constantFrom(undefined, '0123456789abcdef'),
       object: fc.option(name, { nil: undefined }),
       by: fc.option(name, { nil: undefined }),

@@ -127,21 +127,21 @@ describe('calls: router', () => {
     }
     const refusal = new CallError('Unavailable', 'it starts; not executed')
     const late = new CallError('DeadlineExceeded', 'no answer within 5s')
-    const waited = new CallError('DeadlineExceeded', 'its time was over before it was executed')
+    const waited = new CallError('DeadlineExceeded', 'its time was over before it was executed', { executed: 'no' })
     assert.deepEqual(await outcomeOf(refusal, late), [
       'DeadlineExceeded',
-      'no answer within 5s; an earlier attempt: it starts; it may have been executed',
+      'no answer within 5s (an earlier attempt: it starts; not executed); the last attempt may have been executed',
       'maybe'
     ])
     assert.deepEqual(await outcomeOf(refusal, waited), [
       'DeadlineExceeded',
-      'its time was over before it was executed; an earlier attempt: it starts; not executed',
+      'its time was over before it was executed (an earlier attempt: it starts; not executed); neither attempt was executed',
       'no'
     ])
     const lost = new CallError('OutcomeUnknown', 'the connection ended')
     assert.deepEqual(await outcomeOf(lost, new CallError('Retired', 'version 1 is retired; not executed')), [
       'OutcomeUnknown',
-      'the connection ended; a later attempt: Retired: version 1 is retired; it may have been executed',
+      'the connection ended (a later attempt: Retired: version 1 is retired; not executed); the call may have been executed',
       'maybe'
     ])
   })
@@ -206,17 +206,14 @@ describe('calls: router', () => {
   })
 
   it('N14: a call that crashes its object is retried at most once', async () => {
-    const ending = (reason: string): Answer => {
-      const text = `the object's process ended during the call: ${reason}`
-      return () => Promise.reject(new CallError('OutcomeUnknown', `peer a: ${text}`))
-    }
-    for (const [reason, times] of [
-      ['it used 1100 MiB of memory; 1024 are allowed', 1],
-      ['it was killed by SIGSEGV', 2]
+    for (const [crash, times] of [
+      ['out-of-memory', 1],
+      ['other', 2]
     ] as const) {
-      const { router, asked } = scripted({ a: ending(reason), b: ending(reason) }, { idempotent: () => true })
-      await assert.rejects(router.call(REQUEST), { name: 'OutcomeUnknown', message: new RegExp(reason) })
-      assert.equal(asked.length, times, reason)
+      const ending: Answer = () => Promise.reject(new CallError('OutcomeUnknown', 'it ended', { crash }))
+      const { router, asked } = scripted({ a: ending, b: ending }, { idempotent: () => true })
+      await assert.rejects(router.call(REQUEST), { name: 'OutcomeUnknown', crash })
+      assert.equal(asked.length, times, crash)
     }
   })
 
