@@ -302,7 +302,7 @@ describe('the promotion of a release', function () {
       if (['branch', 'stage', 'stage edits'].includes(what)) {
         await staging.deploy(app)
         staged = listOwn()
-        app.git('clean', '--quiet', '--force')
+        app.git('reset', '--quiet', '--hard')
         app.git('checkout', '--quiet', 'main')
       }
       if (what !== 'promote') continue
