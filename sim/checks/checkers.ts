@@ -164,6 +164,8 @@ export class Checkers implements MachineObserver {
     if (event !== undefined) this.#violations.recordStep(machine, event, effects)
     if (strict) this.#schedules.onStep(machine, event, effects)
     if (strict || machine.index % SAMPLED === 0) this.#records.onStep(machine, effects)
+    // In a batch, a later event may have ended the admission.
+    if (event !== undefined && this.#scenario.private === true) this.#checkIntroductions(machine, effects)
     for (const effect of effects) {
       if (effect.type === 'send') this.#onSend(machine, effect.message)
       else if (effect.type === 'publish') this.#checkSigned(machine, effect.topic, effect.bytes)
@@ -185,6 +187,14 @@ export class Checkers implements MachineObserver {
       const [key, value] = put[at]!
       if (key.startsWith('object/') && BEGINS.has((value as ObjectState).phase.name))
         this.#decidedMs.set(stepOf(machine, value as ObjectState), machine.clockMs)
+    }
+  }
+
+  #checkIntroductions(machine: ObservedMachine, effects: readonly Effect[]): void {
+    for (const effect of effects) {
+      if (effect.type !== 'send' || effect.message.kind !== 'neighbour') continue
+      if (effect.message.record !== undefined && !machine.admits(effect.to))
+        this.violation('M88', machine, `it sends its record to ${effect.to}, who has shown no valid ticket`)
     }
   }
 

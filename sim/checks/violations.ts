@@ -32,6 +32,7 @@ export type Rule =
   | 'M85' // A scheduling function is told of every member, and of none that is lost as serving.
   | 'M86' // A service stops only on a current "go".
   | 'M87' // The rollback of a version with its own function takes turns.
+  | 'M88' // A peer introduces itself with its record only to a peer whose ticket it has checked.
   | 'M98' // No peer begins to host a service with a version that its labels exclude.
 
 export interface Violation {

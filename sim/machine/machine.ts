@@ -597,6 +597,9 @@ export class Machine implements ObservedMachine, HostContext {
   get contacts(): number {
     return this.peer?.queries.membership?.passive.size ?? 0
   }
+  admits(peer: string): boolean {
+    return this.peer?.queries.admission?.admits(peer) ?? true
+  }
   get contactLimit(): number {
     return this.init.limits?.passive ?? DEFAULT_LIMITS.passive
   }

@@ -30,6 +30,8 @@ export interface ObservedMachine {
   readonly record: PeerRecord | undefined
   /** Returns the records that the peer holds about other peers. */
   known(): Iterable<PeerRecord>
+  /** Whether the peer holds a valid ticket of another peer, or needs none. */
+  admits(peer: string): boolean
 }
 
 export const hasStatement = ({ durable }: ObservedMachine, { hash }: { hash: string }): boolean =>

@@ -32,6 +32,7 @@ export interface SimulatedQueries {
   readonly runs?: RunLedger | undefined
   readonly directivesInForce?: readonly { readonly hash: string }[]
   annexOf?(peer: string): AnnexFields
+  readonly admission?: { admits(peer: string): boolean }
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }
   /** The version vector that the peer's next record will contain. */

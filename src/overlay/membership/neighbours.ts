@@ -151,7 +151,15 @@ export class Neighbours {
     // A bootstrap peer that came up late replaces another neighbour, just as an explored peer does.
     if (isDialled && this.#isLateSeed(peer)) this.#exploredPeer = peer
     this.#dials.delete(peer)
-    if (isDialled && !this.has(peer) && this.#wants(peer)) this.#ask(peer, now)
+    if (!isDialled || this.has(peer) || !this.#wants(peer)) return
+    // In a private fleet, the request waits for the peer's ticket, which is on its way.
+    if (this.#context.admission.admits(peer)) this.#ask(peer, now)
+    else this.#asked.set(peer, now)
+  }
+
+  /** Sends the request that has waited for a peer's ticket. */
+  onAdmitted(peer: string, now: number): void {
+    if (this.#asked.has(peer)) this.#ask(peer, now)
   }
 
   #wants(peer: string): boolean {
@@ -424,8 +432,12 @@ export class Neighbours {
   }
 
   #ask(peer: string, now: number): void {
+    const { admission } = this.#context
+    const isAdmitted = admission.admits(peer)
+    // The record quotes the output of failing services (A4). Without it, the request needs the ticket to introduce this peer.
+    if (!isAdmitted) admission.onConnected(peer)
     this.#asked.set(peer, now)
-    this.#send(peer, 'ask', { ...this.#recordField(), urgent: this.#isUrgent() })
+    this.#send(peer, 'ask', { ...(isAdmitted && this.#recordField()), urgent: this.#isUrgent() })
   }
 
   #recordField(): { record?: Uint8Array } {

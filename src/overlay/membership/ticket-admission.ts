@@ -24,8 +24,8 @@ const REFILL_MS = 1_000
 /** The time between two checks for expired tickets. */
 const CHECK_MS = 60_000
 
-/** The messages that may be sent to a peer that has not presented a ticket yet. */
-const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'neighbour', 'want'])
+/** The messages that may be sent to a peer that has not presented a ticket yet. They carry no record and no contacts. */
+const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'neighbour'])
 /** The messages that are accepted from a peer that has not presented a ticket yet. The records and annexes in its deltas are ignored. */
 const FROM_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'delta'])
 
@@ -117,10 +117,12 @@ export class TicketAdmission implements Admission {
       const reason = `${ticket.name}: ${ticket.message}`
       this.#context.outbox.blame(from, reason)
     } else if (this.isGood(ticket)) {
+      const wasAdmitted = this.admits(from)
       this.#tickets.set(from, ticket)
       // The peer can now be asked for missing group members.
       this.#context.report('contacts')
       this.#sendMissingRoots(from, root)
+      if (!wasAdmitted) this.#membership.neighbours.onAdmitted(from, this.#context.time)
     }
   }
 

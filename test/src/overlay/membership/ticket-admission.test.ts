@@ -100,6 +100,21 @@ describe('admission to a private fleet (SPEC A4 to A8)', () => {
     assert.equal(member.peer.queries.view.get('x'), undefined)
   })
 
+  it('A4: a peer that it has dialled gets its record only after showing a valid ticket', () => {
+    const member = new Member()
+    const recordsIn = (effects: readonly Effect[]): number =>
+      effects.filter((one) => one.type === 'send' && 'record' in one.message).length
+    const found = member.step({ type: 'found', peer: 'x', addresses: ['at x'] })
+    assert.ok(found.some((one) => one.type === 'connect' && one.peer === 'x'))
+    assert.deepEqual(kindsTo(member.connect('x'), 'x'), ['ticket'])
+    const expired = member.world.admit('x', { expires: member.now - 1 })
+    const refused = member.receive('x', { kind: 'ticket', ticket: expired })
+    member.now += 6_000
+    const later = [...refused, ...member.step({ type: 'wake' })]
+    assert.deepEqual([kindsTo(later, 'x'), recordsIn(later)], [['ticket', 'neighbour'], 0])
+    assert.equal(recordsIn(member.receive('x', { kind: 'ticket', ticket: member.world.admit('x') })), 1)
+  })
+
   it('A4: a valid ticket admits a peer, whether it arrives alone or in the record of a neighbour request', () => {
     const member = new Member()
     member.connectMember('b')
