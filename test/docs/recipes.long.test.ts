@@ -1,9 +1,9 @@
 /** The recipes of examples/tracker are short, and serve both versions before the upgrade, after it and after the rollback. */
+
 import assert from 'node:assert/strict'
 import { cpSync, globSync, mkdtempSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { releases } from '../harness/frozen-release.ts'
-import { releasedRuntimes } from '../node/library/forms/packed-histories.ts'
+import { previousRuntimes } from '../node/library/forms/packed-histories.ts'
 import { PackedNode, type Runtimes } from '../node/library/forms/packed-node.ts'
 import { packVersions, rollbackOf } from '../node/library/forms/packed-versions.ts'
 import { Reader } from './reader.ts'
@@ -87,15 +87,14 @@ describe(PAGE, function () {
     await node.close()
   })
 
-  for (const release of releases)
-    it(`peers of ${release} run the adapters that list what they forward`, async () => {
-      const node = await nodeFor('split', await releasedRuntimes(reader.directory, release))
-      await node.call(2, 'assign', 'a', 'ann')
-      await node.upgrade()
-      await node.call(1, 'comment', 'a', 'first')
-      assert.deepEqual(await node.call(1, 'get', 'a'), { id: 'a', owner: 'ann', comments: ['first'] })
-      await node.close()
-    })
+  it('peers of the previous release run the adapters that list what they forward', async () => {
+    const node = await nodeFor('split', await previousRuntimes(reader.directory))
+    await node.call(2, 'assign', 'a', 'ann')
+    await node.upgrade()
+    await node.call(1, 'comment', 'a', 'first')
+    assert.deepEqual(await node.call(1, 'get', 'a'), { id: 'a', owner: 'ann', comments: ['first'] })
+    await node.close()
+  })
 
   it('the comments of an issue stay complete and in order', async () => {
     const comments: string[] = []

@@ -1,26 +1,47 @@
 /** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze` recorded (SPEC J3). */
 
 import assert from 'node:assert/strict'
-import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
+import { spawnSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
-import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import type { Place } from '../rigs/release-fixtures/programs.ts'
-import { unpackPackage, unpackStored } from '../rigs/release-fixtures/stored-archive.ts'
+import { unpackPackage, unpackPacked, unpackStored } from '../rigs/release-fixtures/stored-archive.ts'
 import { removeDirectory } from './removal.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
 const RELEASES = join(ROOT, 'test/fixtures/releases')
 
-/** The names of the supported releases, oldest first. */
-export const releases: readonly string[] = EARLIER_RELEASES.map(({ name }) => name)
+/** Hand-written programs that use the API of the previous release. The stored fleets were built from them. */
+export const PROGRAMS = join(ROOT, 'test/fixtures/release-programs')
 
-type ReleaseName = (typeof EARLIER_RELEASES)[number]['name']
+/** The only release that may share a fleet with this one, and the only one whose package is in the checkout. */
+export const PREVIOUS = '0.11.0-a02fc1c5'
+
+const NAMES = [
+  '0.1.0-779d497',
+  '0.1.0-a584021c',
+  '0.1.0-a511d902',
+  '0.2.0-b996f7db',
+  '0.3.0-300431a7',
+  '0.4.0-538c682e',
+  '0.5.0-ed1b6303',
+  '0.6.0-5b01b704',
+  '0.7.0-f8973a7f',
+  '0.8.0-4f8e6b3e',
+  '0.9.0-1ddd5fb0',
+  '0.10.0-6dd32237',
+  PREVIOUS
+] as const
+
+/** The releases whose data, backups and bundles must still open, oldest first. */
+export const releases: readonly string[] = NAMES
+
+type ReleaseName = (typeof NAMES)[number]
 
 /** Returns the releases that have a feature, given the first release that has it. */
 export const releasesSince = (first: ReleaseName): string[] => releases.slice(releases.indexOf(first))
@@ -28,15 +49,45 @@ export const releasesSince = (first: ReleaseName): string[] => releases.slice(re
 /** Returns the releases that lack a feature, given the first release that has it. */
 export const releasesBefore = (first: ReleaseName): string[] => releases.slice(0, releases.indexOf(first))
 
-/** Unpacks the package of a release into the subdirectory `package` of a directory. */
-export const unpackRelease = (name: string, directory: string): void => unpackPackage(join(RELEASES, name), directory)
+/** Unpacks the package of the previous release into the subdirectory `package` of a directory. */
+export const unpackPrevious = (directory: string): void => unpackPackage(join(RELEASES, PREVIOUS), directory)
 
-/** Runs the current release on the data that an earlier release stored. */
+/** The last commit that has the packages of the releases before the previous one. */
+const WITH_OLDER_PACKAGES = 'a02fc1c5'
+
+/**
+ * Unpacks the package of any release into the subdirectory `package` of a directory.
+ * @returns false if only the git history has that package, and this checkout lacks the history
+ */
+export function unpackFromHistory(name: string, directory: string): boolean {
+  if (name === PREVIOUS) {
+    unpackPrevious(directory)
+    return true
+  }
+  const object = `${WITH_OLDER_PACKAGES}:test/fixtures/releases/${name}/package.tar.zst`
+  const { status, stdout } = spawnSync('git', ['show', object], { cwd: ROOT, maxBuffer: 2 ** 26 })
+  if (status !== 0) return false
+  writeFileSync(join(directory, 'package.tar.zst'), stdout)
+  unpackPackage(directory, directory)
+  return true
+}
+
+/**
+ * Extracts something that an older release has packed or generated for one test, such as upgrade files.
+ * @returns its path, which is below `directory`
+ */
+export function packedBy(name: string, path: string, directory: string): string {
+  const target = join(directory, `packed-by-${name}`)
+  mkdirSync(target, { recursive: true })
+  unpackPacked(join(RELEASES, name), target, path)
+  return join(target, path)
+}
+
+/** Runs the current release, and the previous one, on the data that an earlier release stored. */
 export class FrozenRelease {
-  /** The directory of the hand-written programs that use the release's API. */
-  readonly programs: string
   /** The schedules that the program `schedules.ts` defined under that release. */
   readonly schedules: unknown
+  /** The programs of the previous release, whichever release has stored the data. */
   readonly old: Place
   readonly present: Place
   /** Credentials of an operator. */
@@ -47,11 +98,10 @@ export class FrozenRelease {
   /** @param environment of the programs: the fleet, and the credentials */
   constructor(name: string, environment: Record<string, string>) {
     const fixtures = join(RELEASES, name)
-    this.programs = join(fixtures, 'programs')
     // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
     for (const archive of ['package', 'stored']) mkdirSync(join(this.#unpacked, archive))
-    unpackRelease(name, join(this.#unpacked, 'package'))
+    unpackPrevious(join(this.#unpacked, 'package'))
     const directory = join(this.#unpacked, 'stored')
     unpackStored(fixtures, directory)
     this.old = { release: join(this.#unpacked, 'package/package'), directory, environment }
@@ -71,63 +121,16 @@ export class FrozenRelease {
     return this.#answers.find(([args]) => words.every((word, at) => args[at] === word))?.[1]
   }
 
-  /** Runs the current `upstart`, and checks that its output has every field that the release's output had. */
+  /** Runs the current `upstart`, which must succeed. @returns its JSON output */
   async upstart(...args: string[]): Promise<any> {
     const { code, out, error } = await inProcess(this.old.directory, [...args, '--json'], 'upstart')
     assert.equal(code, 0, `upstart ${args.join(' ')}: ${out}${error}`)
-    const answer = JSON.parse(out)
-    const command = args.slice(0, args[0] === 'root' ? 2 : 1)
-    // The output differs between an upgrade, a root and a statement.
-    const released = this.#answers.filter(
-      ([words, one]) => isAlike(words.slice(0, command.length), command) && isAlike((one as any).kind, answer.kind)
-    )
-    assert.ok(released.length > 0, `the release was asked "${command.join(' ')}"`)
-    assertFields(answer, released[0]![1], command.join(' '))
-    return answer
+    return JSON.parse(out)
   }
 
   remove(): void {
     removeDirectory(this.#unpacked)
   }
-}
-
-/** The objects that are maps with arbitrary keys, rather than records with fixed fields. */
-const MAPS = new Set(['sent', 'phases', 'labels', 'packages'])
-
-/** Every release that reports this field omits it for an old version whose facts are forgotten. */
-const STANDING = 'standing'
-
-/**
- * Checks that `answer` has every field of `released`, with the same type. Each list item must have the fields that all released
- * items have.
- */
-export function assertFields(answer: unknown, released: unknown, place: string): void {
-  // A nullable field is null only at some moments.
-  if (released === null || answer === null) return
-  assert.equal(typeof answer, typeof released, place)
-  if (Array.isArray(released)) {
-    assert.ok(Array.isArray(answer), place)
-    for (const one of answer) for (const common of commonTo(released)) assertFields(one, common, `${place}[]`)
-  } else if (typeof released === 'object' && !MAPS.has(place.split('.').at(-1)!)) {
-    for (const [name, value] of Object.entries(released)) {
-      if (name === STANDING && !Object.hasOwn(answer as object, name)) continue
-      assert.ok(Object.hasOwn(answer as object, name), `${place}.${name} is missing`)
-      assertFields((answer as Record<string, unknown>)[name], value, `${place}.${name}`)
-    }
-  }
-}
-
-/** @returns one value with the fields that all values have, or an empty array if there are no values */
-function commonTo(all: readonly unknown[]): unknown[] {
-  const [first] = all
-  if (typeof first !== 'object' || first === null) return all.slice(0, 1)
-  const shared = Object.entries(first).filter(([name, value]) =>
-    all.every((one) => {
-      const other = (one as Record<string, unknown>)[name]
-      return typeof other === typeof value && (other === null) === (value === null) && typeof value !== 'object'
-    })
-  )
-  return [Object.fromEntries(shared)]
 }
 
 /** Lets the fixtures' programs import the current sources under the names that the package exports. */

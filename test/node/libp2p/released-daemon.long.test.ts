@@ -4,16 +4,16 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { PeerId } from '@libp2p/interface'
 import type { Client, Status } from '../../../node/index.ts'
 import { type Daemon, LiveFleet, until } from '../../harness/fleet.ts'
-import { unpackRelease } from '../../harness/frozen-release.ts'
+import { unpackPrevious } from '../../harness/frozen-release.ts'
 import { Nodes, type ServiceNode } from './nodes.ts'
 
 /** The daemon closes a connection that it considers unused after 45 s. */
 const IDLE_MS = 5 * 60_000
 
-describe('a libp2p node with the service, among daemons of 0.10.0 (SPEC N42; real processes)', function () {
+describe('a libp2p node with the service, among daemons of the previous release (SPEC N42; real processes)', function () {
   this.timeout(IDLE_MS + 180_000)
   const fleet = LiveFleet.ofEachTest()
-  beforeEach(() => unpackRelease('0.10.0-6dd32237', fleet.directory))
+  beforeEach(() => unpackPrevious(fleet.directory))
 
   // Clear NODE_OPTIONS, so that no code of the current release is loaded into the earlier release.
   const spawnReleased = (name: string): Promise<Daemon> =>

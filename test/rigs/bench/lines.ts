@@ -3,7 +3,7 @@
  * optimum, each of N receivers downloads each of M pieces once, and the last receiver finishes after 1 + ⌊log₂ N⌋/M times the
  * upload time of the bundle.
  *
- * It measures simulated fleets, and real daemons with an upload limit. Release 779d497 is measured in the same run.
+ * It measures simulated fleets, and real daemons with an upload limit.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -13,7 +13,6 @@ import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../harness/frozen-release.ts'
 import { ballast, makeUpgrade } from '../../harness/sized-upgrades.ts'
 import { upstart } from '../release-fixtures/programs.ts'
 import { mundingerTime } from '../validation/law.ts'
@@ -29,16 +28,13 @@ const { values } = parseArgs({
     json: { type: 'boolean', default: false }
   }
 })
-/** The release that is the baseline. */
-const NAME = releases[0]!
+const CHECKOUT = join(import.meta.dirname, '../../..')
 const PIECE_BYTES = 256 * 1024
 /** A run is stopped after this multiple of the minimum time. */
 const MOST_UPLOADS = 8
 /** By default, real daemons get a bundle that takes one minute to upload. Its size is capped at what their CPUs can process in a minute. */
 const REAL_MS = 60_000
 const MOST_REAL_MIB = 128
-/** Up to this bandwidth, daemons mostly wait, so both releases run concurrently. Faster daemons and simulators are CPU-bound. */
-const SLOW_KBITS = 10_000
 
 interface Outcome {
   /** The total size of the pieces sent, in copies of the bundle per receiver. */
@@ -55,12 +51,9 @@ interface Outcome {
   pieces: number
 }
 
-/** The directory that contains the programs of a release. */
-type Release = Pick<FrozenRelease['old'], 'release'>
-
 const uploadMs = (bytes: number, kbits: number): number => (8 * bytes) / kbits
 
-async function simulated({ release }: Release, kbits: number, directory: string): Promise<Outcome> {
+async function simulated(kbits: number, directory: string): Promise<Outcome> {
   const peers = Number(values.peers)
   const mib = Number(values.mib)
   const wholeMs = uploadMs(mib * 2 ** 20, kbits)
@@ -78,7 +71,7 @@ async function simulated({ release }: Release, kbits: number, directory: string)
   ]
   await writeFile(join(directory, 'lines.yaml'), scenario.join('\n'))
   // A simulation that does not finish exits with an error, but still prints its figures.
-  const run = await upstart({ release, directory, environment: {} }, 'sim', 'lines.yaml').catch(
+  const run = await upstart({ release: CHECKOUT, directory, environment: {} }, 'sim', 'lines.yaml').catch(
     (error: { stdout?: string }) => JSON.parse(error.stdout ?? '')
   )
   const { fetched, messagesByKind } = run
@@ -100,17 +93,16 @@ const hasBundle = (phase = 'fetching'): boolean => phase !== 'waiting' && phase 
 const realMib = (kbits: number): number =>
   Number(values['real-mib'] ?? Math.min(MOST_REAL_MIB, Math.round((REAL_MS * kbits) / 8 / 2 ** 20)))
 
-/** Measures real daemons of one release on loopback, with an upload limit. */
-async function real({ release }: Release, kbits: number): Promise<Outcome> {
+/** Measures real daemons on loopback, with an upload limit. */
+async function real(kbits: number): Promise<Outcome> {
   const count = Number(values.daemons)
   const mib = realMib(kbits)
   const limit = Math.max(1, Math.round(kbits / 8.192))
   const fleet = await LiveFleet.create()
   try {
-    const program = join(release, 'node/bin/upstart-peer.js')
     const flags = ['--upload-limit', String(limit)]
     const names = Array.from({ length: count }, (_, index) => `p${index}`)
-    for (const name of names) await fleet.spawn(name, 'g0', fleet.bootstrap, { program, flags })
+    for (const name of names) await fleet.spawn(name, 'g0', fleet.bootstrap, { flags })
     const clients = await Promise.all(fleet.daemons.map(({ addresses }) => fleet.client(addresses)))
     const statuses = () => Promise.all(clients.map((client) => client.status()))
     await until('all know each other', async () => (await statuses()).every(({ peers }) => peers.length === count))
@@ -150,25 +142,19 @@ const timeOf = ({ uploads, done, receivers }: Outcome): string =>
   uploads === undefined ? `never: ${receivers - done} of ${receivers} lack it` : uploads.toFixed(2)
 
 const directory = await mkdtemp(join(tmpdir(), 'upstart-bench-'))
-const earlier = new FrozenRelease(NAME, {})
 try {
   for (const kind of values.only.split(',')) {
     const isReal = kind === 'real'
     const peers = Number(isReal ? values.daemons : values.peers)
-    const rows = [[`${kind}, to ${peers - 1} peers`, 'MiB', 'copies', NAME, 'uploads until the last', NAME, 'least']]
+    const rows = [[`${kind}, to ${peers - 1} peers`, 'MiB', 'copies', 'uploads until the last', 'least']]
     for (const kbits of values.speeds.split(',').map(Number)) {
-      const run = (place: Release) => (isReal ? real(place, kbits) : simulated(place, kbits, directory))
-      const own = run(earlier.present)
-      if (!isReal || kbits > SLOW_KBITS) await own
-      const [present, former] = await Promise.all([own, run(earlier.old)])
+      const present = await (isReal ? real(kbits) : simulated(kbits, directory))
       const least = mundingerTime(present.receivers, present.pieces)
-      if (values.json) console.log(JSON.stringify({ kind, kbits, least, present, former }))
-      const copies = [present, former].map((one) => one.copies.toFixed(2))
-      rows.push([speedOf(kbits), `${present.mib}`, ...copies, timeOf(present), timeOf(former), least.toFixed(2)])
+      if (values.json) console.log(JSON.stringify({ kind, kbits, least, present }))
+      rows.push([speedOf(kbits), `${present.mib}`, present.copies.toFixed(2), timeOf(present), least.toFixed(2)])
     }
     if (!values.json) console.log(`${aligned(rows)}\n`)
   }
 } finally {
-  earlier.remove()
   await rm(directory, { recursive: true })
 }

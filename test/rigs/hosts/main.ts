@@ -13,6 +13,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { buildHostArchive } from '../../../node/platform/hosts/host-archive.ts'
 import { hasCode } from '../../../src/error-codes.ts'
+import { PREVIOUS } from '../../harness/frozen-release.ts'
 import { writePackageFile } from '../release-fixtures/stored-archive.ts'
 import { makeFleetDirectory } from './archive.ts'
 import { type Image, makeBareImage, makeImage } from './image.ts'
@@ -122,12 +123,8 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
 const RELEASES = join(import.meta.dirname, '../../fixtures/releases')
-/** The frozen release that a scenario installs in addition to this one. */
-const EARLIER: Readonly<Partial<Record<Place, string>>> = {
-  incidents: '0.1.0-a584021c',
-  production: '0.1.0-a584021c',
-  update: '0.10.0-6dd32237'
-}
+/** The scenarios that install the previous release in addition to this one. */
+const WITH_PREVIOUS: readonly Place[] = ['incidents', 'update']
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const END_MS = 10_000
@@ -246,11 +243,10 @@ async function main(options: Omit<Order, 'image'> | RegionsOrder): Promise<numbe
       const unpacked = await shell(`${join(import.meta.dirname, '../../../scripts/servers')} etcd-3.4`)
       await copyFile(join(unpacked, 'usr/bin/etcd'), join(directory, 'etcd'))
     }
-    const earlier = EARLIER[options.on]
-    if (earlier !== undefined) {
-      say('building the archive of an earlier release')
+    if (WITH_PREVIOUS.includes(options.on)) {
+      say('building the archive of the previous release')
       const packageFile = join(directory, 'earlier.tgz')
-      writePackageFile(join(RELEASES, earlier), packageFile)
+      writePackageFile(join(RELEASES, PREVIOUS), packageFile)
       await makeFleetDirectory(join(directory, 'earlier'), packageFile)
     }
     // In production, building the archive is part of what is tested.

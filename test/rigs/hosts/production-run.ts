@@ -51,15 +51,11 @@ interface Phase {
 }
 
 /** What happens while the client writes, after version 2. */
-const maintenanceOf = (earlierArchive: string): Phase[] => [
+const maintenance = (): Phase[] => [
   { title: 'Keys', commands: commandsUnder('Keys') },
   {
-    title: 'Renew tickets, with one host on an earlier release',
-    commands: [
-      prints(`upstart host update shop-1 --archive ${earlierArchive}`, 'now runs release 0.1.0'),
-      ...commandsUnder('Renew tickets').map((command) => prints(`${command} 2>&1`, 'which it received over ssh')),
-      `ssh root@shop-3 test -s ${DATA}/delivered.ticket`
-    ]
+    title: 'Renew tickets',
+    commands: [...commandsUnder('Renew tickets'), `ssh root@shop-3 test -s ${DATA}/delivered.ticket`]
   },
   {
     title: 'Replace a host',
@@ -162,13 +158,11 @@ function newFleetScript(): string[] {
 }
 
 export class ProductionRun {
-  readonly #directory: string
   readonly #say: (line: string) => void
   readonly #hosts: SshHosts
   readonly #isJson: boolean
 
   constructor(directory: string, { image, json }: Order, say: (line: string) => void) {
-    this.#directory = directory
     this.#say = say
     this.#isJson = json
     this.#hosts = new SshHosts(directory, HOSTS, image, say)
@@ -192,7 +186,7 @@ export class ProductionRun {
         title: 'Version 2',
         commands: [...first.slice(serving), prints('upstart status', 'all 3 peers run version 2')]
       },
-      ...maintenanceOf(join(this.#directory, 'earlier/fleet/upstart-peer.tar.gz'))
+      ...maintenance()
     ]
     await this.#awaitWrites(writer)
     const seamless: string[] = []

@@ -12,7 +12,7 @@ import { failsWith, lacks, SshHosts } from './ssh-hosts.ts'
 import { Checks } from './verdict.ts'
 
 const HOST = 'db-1'
-const EARLIER = '0.10.0'
+const EARLIER = '0.11.0'
 const ARCHIVE = 'fleet/upstart-peer.tar.gz'
 const TIMER = 'upstart-autopatch'
 const TIMER_MODULE = 'current/lib/node_modules/upstart-peer/dist/node/cli/local/patch-timer-main.js'

@@ -49,7 +49,7 @@ export async function storeCluster(parent: Place, sources: string): Promise<void
     for (const name of ['a', 'c']) await run('hold', name, ...SIGN)
     await run('inject', 'v2.upgrade')
     await until('b is drained', async () => (await askLedger(data('b'))).entries.at(-1) === 'drained')
-    for (const name of ['a', 'c']) await run('release', name, ...SIGN)
+    for (const name of ['a', 'c']) await run('unhold', name, ...SIGN)
     await reaches(
       'the others wait for the permit',
       (peers) => peers.filter(({ objects }) => objects.Ledger.why?.kind === 'permit').length === 2

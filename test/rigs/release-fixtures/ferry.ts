@@ -45,12 +45,12 @@ async function failAdapter(ferry: Ferry, programs: string): Promise<void> {
   await ferry.run('pack', join(programs, 'v1'), '--no-check', ...SIGN)
   await ferry.run('inject', 'v1.upgrade')
   for (const name of FERRY_HOSTS) await ferry.untilStatus(name, 'Gate serves', ({ objects }) => objects.Gate?.serving)
-  await ferry.runAt('b', 'call', 'Gate', 'arrive', '--at', '1', '--to', 'b')
+  await ferry.runAt('b', 'call', 'Gate', 'arrive', '--at', '1', '--host', 'b')
   await ferry.run('pack', join(programs, 'v2'), '--parent', 'v1.upgrade', '--no-check', ...SIGN)
   await ferry.run('inject', 'v2.upgrade')
   await ferry.untilStatus('a', 'the canary has upgraded', ({ objects }) => objects.Gate.version === 2)
   for (let sent = 0; sent < FAILED_CALLS; sent++)
-    await assert.rejects(ferry.runAt('b', 'call', 'Gate', 'board', '--at', '2', '--to', 'b'), /the adapter has a bug/)
+    await assert.rejects(ferry.runAt('b', 'call', 'Gate', 'board', '--at', '2', '--host', 'b'), /the adapter has a bug/)
   await ferry.untilStanding(FERRY_VERSIONS.failedAdapter, 'faulty')
 }
 

@@ -6,14 +6,14 @@
  * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
  *
  * `stored.tar.zst` contains the data that a fleet of that release stored (see `test/rigs/release-fixtures/stored.ts`). It also
- * contains that release's output for the hand-written programs in the `programs` directory, which use its API.
+ * contains that release's output for the hand-written programs in `test/fixtures/release-programs`, which use its API.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { store } from './stored.ts'
-import { packPackage, packStored } from './stored-archive.ts'
+import { packDirectory, packPackage } from './stored-archive.ts'
 
 const [commit, name] = process.argv.slice(2)
 if (commit === undefined || name === undefined) throw new Error('usage: scripts/freeze COMMIT NAME')
@@ -50,7 +50,7 @@ function build(): string {
 
 /** Stores the schedules that the programs define. The programs import the build by its package name, as users' programs do. */
 function define(stored: string): void {
-  cpSync(join(release, 'programs'), join(sources, 'programs'), { recursive: true })
+  cpSync('test/fixtures/release-programs', join(sources, 'programs'), { recursive: true })
   const printed = "console.log(JSON.stringify((await import('./programs/schedules.ts')).default))"
   writeFileSync(join(stored, 'schedules.json'), run('node', '--input-type=module', '-e', printed))
 }
@@ -66,7 +66,7 @@ async function storeWith(installed: string): Promise<void> {
     UPSTART_PASSPHRASE: 'correct horse'
   }
   await store({ release: installed, directory: stored, environment }, sources)
-  packStored(stored, release)
+  packDirectory(stored, release, 'stored')
 }
 
 try {

@@ -36,7 +36,7 @@ export async function patchWith({ survey, patch }: typeof PatchSteps, system: Ap
 
 export async function storePatch(parent: Place): Promise<void> {
   const place = await createOpenFleet(parent, 'patch')
-  const steps = await import(join(place.release, 'dist/node/patching/patch-steps.js'))
+  const steps = await import(join(place.release, 'dist/node/platform/hosts/patching/patch-steps.js'))
   const host = new AptHost()
   const daemons = new Daemons(place.directory, 'root.json')
   const reaches = (state: string) =>

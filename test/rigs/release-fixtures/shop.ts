@@ -10,7 +10,7 @@ import { Daemons } from '../../../test/harness/daemons.ts'
 import { FAR, type Place, startPeer, until, upstart } from './programs.ts'
 
 /** The peer's options. Tests use them to start the peer again. */
-export const SHOP_PEER = ['--root', 'shop.root.json', '--group', 'shop', '--class', 'Orders', '--class', 'Queue']
+export const SHOP_PEER = ['--root', 'shop.root.json', '--group', 'shop', '--service', 'Orders', '--service', 'Queue']
 
 /** @param fleet a place whose directory contains the keys `root`, `operator` and `alice` */
 export async function storeShop(fleet: Place, sources: string): Promise<void> {

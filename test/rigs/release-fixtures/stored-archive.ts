@@ -1,5 +1,5 @@
 /**
- * Packs and unpacks the two archives of a frozen release. Hundreds of its bundles contain the same libraries, and so do the programs of
+ * Packs and unpacks the archives of a frozen release. Hundreds of its bundles contain the same libraries, and so do the programs of
  * its package. Zstandard with a large window stores those once, whereas gzip would store every copy.
  */
 import { execFileSync } from 'node:child_process'
@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { constants, gunzipSync, gzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 
-type Archive = 'package' | 'stored'
+type Archive = 'package' | 'stored' | 'packed'
 
 /** A window of 128 MiB is the largest that decoders accept by default. */
 const WINDOW_LOG = 27
@@ -24,10 +24,10 @@ function compress(tar: Uint8Array, fixture: string, archive: Archive): void {
 const decompress = (fixture: string, archive: Archive): Buffer =>
   zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)))
 
-export function packStored(directory: string, fixture: string): void {
+export function packDirectory(directory: string, fixture: string, archive: 'stored' | 'packed'): void {
   // These options make the archive reproducible.
   const tidy = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner']
-  compress(execFileSync('tar', ['cf', '-', ...tidy, '-C', directory, '.'], { maxBuffer: 2 ** 30 }), fixture, 'stored')
+  compress(execFileSync('tar', ['cf', '-', ...tidy, '-C', directory, '.'], { maxBuffer: 2 ** 30 }), fixture, archive)
 }
 
 /** @param file the file that `npm pack` has written */
@@ -37,6 +37,11 @@ export const packPackage = (file: string, fixture: string): void =>
 /** @param tarArguments further arguments of `tar`, such as the paths to extract. By default, everything is extracted. */
 export function unpackStored(fixture: string, directory: string, tarArguments: readonly string[] = []): void {
   execFileSync('tar', ['xf', '-', '-C', directory, ...tarArguments], { input: decompress(fixture, 'stored') })
+}
+
+/** Extracts one file or directory of what a release has packed. */
+export function unpackPacked(fixture: string, directory: string, path: string): void {
+  execFileSync('tar', ['xf', '-', '-C', directory, `./${path}`], { input: decompress(fixture, 'packed') })
 }
 
 /** Creates the subdirectory `package` of the directory. */

@@ -113,7 +113,7 @@ async function begin(fleet: Recording, leaver: Daemon): Promise<void> {
 async function upgrade(fleet: Recording, held: Daemon): Promise<void> {
   await fleet.run('hold', held.peer, '--note', 'its disk is copied', ...OPERATOR)
   const control = ['--sign', 'control', ...FAR]
-  await fleet.run('pause', '--label', 'zone=nowhere', '--class', 'KV', '--force', '--note', 'a sale', ...control)
+  await fleet.run('pause', '--label', 'zone=nowhere', '--service', 'KV', '--force', '--note', 'a sale', ...control)
   const { hash } = await fleet.run('pause', '--label', 'zone=elsewhere', '--force', '-o', 'sale.statement', ...control)
   await fleet.run('inject', 'sale.statement')
   await fleet.run('resume', hash, ...control)
@@ -150,7 +150,7 @@ async function killWhileUpgrading(fleet: Recording, killed: Daemon): Promise<voi
   const client = await fleet.connect(killed)
   for (const child of children) process.kill(child, 'SIGSTOP')
   try {
-    await fleet.run('release', peer, ...OPERATOR)
+    await fleet.run('unhold', peer, ...OPERATOR)
     await until('it drains', async () => (await client.status()).objects['KV']!.phase === 'draining')
     await fleet.live.processes.stop(killed)
   } finally {

@@ -45,8 +45,8 @@ export async function storeUnit(parent: Place, sources: string): Promise<void> {
   const place = await createOpenFleet(parent, 'unit')
   const run = (...args: string[]) => upstart(place, ...args)
   const sign = ['--sign', 'me', ...FAR]
-  const { serve } = await import(join(place.release, 'dist/node/agent/agent.js'))
-  const { serveHooks } = await import(join(place.release, 'dist/node/units/hook-runner.js'))
+  const { serve } = await import(join(place.release, 'dist/node/platform/servers/root-agent/agent.js'))
+  const { serveHooks } = await import(join(place.release, 'dist/node/platform/servers/units/hook-runner.js'))
   const host = new FakeHost({ serve, serveHooks })
   const agent = await listenAsAgent(host)
   const daemons = new Daemons(place.directory, 'root.json')

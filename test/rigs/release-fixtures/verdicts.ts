@@ -81,7 +81,7 @@ export async function judgeStored(judges: Judges, directory: string): Promise<Ve
 export async function storeVerdicts({ release, directory }: Place): Promise<void> {
   const load = (path: string) => import(join(release, 'dist', path))
   const judges: Judges = {
-    ...(await load('node/bundles/upgrade-file.js')),
+    ...(await load('node/peer/bundles/upgrade-file.js')),
     ...(await load('src/trust/trust.js')),
     ...(await load('src/upgrade/log.js')),
     ...(await load('src/upgrade/schedule-checks.js'))

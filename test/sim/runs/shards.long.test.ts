@@ -8,7 +8,6 @@ import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { quoteWords } from '../../../src/shell-words.ts'
-import { unpackRelease } from '../../harness/frozen-release.ts'
 import { sim, TINY } from './studies.ts'
 
 const UPSTART = fileURLToPath(new URL('../../../node/bin/upstart.js', import.meta.url))
@@ -109,23 +108,4 @@ describe('sim/runs: a study in several processes', function () {
       assert.match(out, /1 simulated run/)
       assert.match(readFileSync(at('results/runs.csv'), 'utf8'), /^variant.*\nidle=0m,.*\n$/)
     })
-
-  it('the shards of release 0.8.0 merge, also with a shard of this release', async () => {
-    unpackRelease('0.8.0-4f8e6b3e', folder)
-    const study = [at('study.yaml'), '--seeds', '4']
-    const old = (...args: string[]) =>
-      execFileSync(process.execPath, [at('package/node/bin/upstart.js'), 'sim', ...study, ...args])
-    writeFileSync(at('1.jsonl'), old('--shard', '1/2', '--json'))
-    old('--shard', '2/2', '--out', at('2'))
-    writeFileSync(at('new.jsonl'), (await sim([...study, '--shard', '2/2', '--json'])).out)
-    for (const second of ['2/runs.jsonl', 'new.jsonl']) {
-      const { code, out, error } = await sim(['merge', at('1.jsonl'), at(second)])
-      assert.equal(code, 0, error)
-      assert.match(out, /4 finished/)
-      assert.match(error, /1\.jsonl is from a release that did not record its inputs/)
-    }
-    const half = await sim(['merge', at('1.jsonl')])
-    assert.equal(half.code, 1)
-    assert.match(half.error, /2 runs of 4 are missing/)
-  })
 })

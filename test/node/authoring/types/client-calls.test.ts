@@ -1,15 +1,15 @@
 /** SPEC U21: what generated clients send, where they send it, and what they conclude from a failure. */
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { CallRequest } from '../../../../src/versions/author-api.ts'
-import { releasesBefore } from '../../../harness/frozen-release.ts'
-import { releasedModule } from '../../library/forms/packed-histories.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { gatewayFor, planOf, runPython, sent, type TestGateway, writeClients } from './generated-clients.ts'
 
 const PLAN = planOf('Till', ['add(value: unknown): unknown', 'get(value: unknown): unknown', 'stamp(at: Date): Date'])
@@ -168,62 +168,8 @@ Till('${gateway.url}', to=lambda method, args: {'group': 'hall', 'key': args[0]}
     )
   })
 
-  // The gateways of later releases keep all of these values exact.
-  for (const release of releasesBefore('0.2.0-b996f7db'))
-    it(`U21: at a gateway of ${release} a call is exact or refused @long`, async () => {
-      const isFirst = release.endsWith('779d497')
-      const { openGateway } = await releasedModule(directory, release, `${isFirst ? '' : 'http/'}gateway/gateway.js`)
-      const { CallError } = await releasedModule(directory, release, '../src/errors.js')
-      let attempts = 0
-      const call = async (request: CallRequest) => {
-        if (request.args[0] === 'busy' && attempts++ % 2 === 0)
-          throw new CallError('Unavailable', 'busy', { retryAfterMs: 1 })
-        return await echo(request)
-      }
-      const { url, close } = await gatewayFor('Till@1', call, openGateway)
-      try {
-        const till = connectTill(url)
-        const values = [new Date(5), Uint8Array.of(1), 2n ** 70n, 5n, 2 ** 60, { a: undefined }]
-        assert.deepStrictEqual(await till.add(values), values)
-        const routed = (key: string) => connectTill(url, { to: { group: 'hall', key, roster: 1 } }).add('routed')
-        const calls = [
-          () => till.add('busy'),
-          () => routed('a'),
-          () => routed('é'),
-          () => till.add(-0),
-          () => till.add('\ufeff'.repeat(30))
-        ]
-        const expected = [
-          'busy',
-          isFirst ? 'Unsupported no' : 'routed',
-          'Unsupported no',
-          'Unsupported no',
-          'Unsupported no'
-        ]
-        for (const [at, one] of calls.entries()) assert.equal(await outcomeOf(one()), expected[at])
-        const lines = await python(`till = Till('${url}')
-values = [datetime.datetime(2001, 1, 1, tzinfo=datetime.timezone.utc), b'1', 2**70]
-assert till.add(values) == values
-show(lambda: till.add('busy'))
-for key in 'aé': show(lambda: Till('${url}', to={'group': 'hall', 'key': key, 'roster': 1}).add('routed'))
-for value in -0.0, '\\ufeff' * 30: show(lambda: till.add(value))`)
-        assert.deepEqual(lines, expected)
-        const each = ['any', 'any', ...(isFirst ? [] : [{ group: 'hall', key: 'a', roster: 1 }])]
-        assert.deepEqual(
-          received.map(({ to }) => to),
-          [...each, ...each]
-        )
-      } finally {
-        await close()
-      }
-    })
-
   it('U21: the clients that an earlier release generated work at this gateway @long', async () => {
-    const earlier = join(directory, 'earlier')
-    mkdirSync(earlier)
-    const generator = (name: string) => releasedModule(directory, '0.1.0-a511d902', `authoring/types/${name}-client.js`)
-    writeFileSync(join(earlier, 'till.mts'), (await generator('typescript')).typescriptClient(PLAN))
-    writeFileSync(join(earlier, 'till.py'), (await generator('python')).pythonClient(PLAN))
+    const earlier = packedBy('0.1.0-a511d902', 'clients', directory)
     const { connectTill } = await import(pathToFileURL(join(earlier, 'till.mts')).href)
     const headers = { 'upstart-group': 'hall', 'upstart-key': '50%', 'upstart-roster': '1' }
     assert.deepEqual(await connectTill(gateway.url, { headers }).add({ a: [1.5, null, 'é'] }), { a: [1.5, null, 'é'] })

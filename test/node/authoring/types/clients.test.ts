@@ -1,4 +1,5 @@
 /** SPEC U20, U21: a bundle includes the types of its classes, and clients are generated from them. */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -11,9 +12,8 @@ import { extractDeclarations } from '../../../../node/authoring/types/declaratio
 import { type Gateway, openGateway } from '../../../../node/peer/gateway/gateway.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
-import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
-import { releasedModule } from '../../library/forms/packed-histories.ts'
 import { packVersions, rollbackOf } from '../../library/forms/packed-versions.ts'
 import { callingPeer } from '../../peer/gateway/calling-peer.ts'
 import { writeSources } from '../pack/sets.ts'
@@ -172,9 +172,7 @@ except CallError as error:
   })
 
   it('classes that an earlier release has packed have the same methods, of unknown types', async () => {
-    const { pack } = await releasedModule(directory, '0.1.0-a584021c', 'authoring/pack/pack.js')
-    const out = join(directory, 'earlier.upgrade')
-    await pack({ source: join(directory, 'v1'), fleet: testFleet().trust.fleet, parents: [], expiresMs: FAR, out })
+    const out = packedBy('0.1.0-a584021c', 'hall/v1.upgrade', directory)
     const lib = join(directory, 'earlier')
     const { code, out: text } = await runUpstart(['init', '--client', lib, '--parent', out])
     assert.equal(code, 0)

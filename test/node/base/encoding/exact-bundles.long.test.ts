@@ -1,4 +1,5 @@
 /** SPEC H16: code that this release packs may store only what comes back exactly. Code of earlier releases works as before. */
+
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -6,10 +7,9 @@ import { join } from 'node:path'
 import { logChangedValues } from '../../../../node/base/encoding/value-codec.ts'
 import { CHANGED_VALUE } from '../../../../src/versions/exact-values.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
-import { releases, releasesBefore } from '../../../harness/frozen-release.ts'
-import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
+import { PREVIOUS, packedBy, releasesBefore } from '../../../harness/frozen-release.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
-import { releasedModule, releasedRuntimes } from '../../library/forms/packed-histories.ts'
+import { previousRuntimes } from '../../library/forms/packed-histories.ts'
 import { PackedNode } from '../../library/forms/packed-node.ts'
 import { packVersions, rollbackOf } from '../../library/forms/packed-versions.ts'
 
@@ -25,6 +25,9 @@ export default class Shop {
   half(): void { this.context.state.put('order/2', { name: 'hi 😀'.slice(0, 4) }) }
   get(key: string): unknown { return this.context.state.get(key) ?? null }
 }`
+
+/** What the releases before 0.2.0 have packed from `FIRST`. */
+const FROZEN = 'inexact-values/v1.upgrade'
 
 const SECOND = `import { nextForm } from 'upstart-peer/forms'
 import Former from '../v1/shop.ts'
@@ -59,9 +62,9 @@ describe('values that the store would change', function () {
   afterEach(() => logChangedValues(undefined))
   after(() => rm(directory, { recursive: true }))
 
-  for (const release of [undefined, ...releases])
+  for (const release of [undefined, PREVIOUS])
     it(`H16: a new bundle refuses them at every version, on a peer of ${release ?? 'this release'}`, async () => {
-      const runtimes = release === undefined ? undefined : await releasedRuntimes(directory, release)
+      const runtimes = release === undefined ? undefined : await previousRuntimes(directory)
       const node = await PackedNode.start(join(directory, `new-on-${release}`), 'Shop', files, runtimes)
       for (const current of [1, 2, 3]) {
         if (current > 1) await node.upgrade()
@@ -74,10 +77,7 @@ describe('values that the store would change', function () {
   for (const release of releasesBefore('0.2.0-b996f7db'))
     it(`H16: code that ${release} packed stores them with a warning, also as an adapter and after a rollback`, async () => {
       const work = await writeSources(join(directory, `old-${release}`), { 'empty.txt': '' })
-      const path = release.endsWith('779d497') ? 'pack/pack.js' : 'authoring/pack/pack.js'
-      const { pack } = await releasedModule(directory, release, path)
-      const first = join(work, 'v1.upgrade')
-      await pack({ source: sources[0], fleet: testFleet().trust.fleet, parents: [], expiresMs: FAR, out: first })
+      const first = packedBy(release, FROZEN, work)
       const [second] = await packVersions(work, [sources[1]!], [first])
       const node = await PackedNode.start(work, 'Shop', [first, second!.file, await rollbackOf(second!.file)])
       const warned: unknown[] = []
@@ -96,10 +96,7 @@ describe('values that the store would change', function () {
   it('H16: a peer logs one warning for such values of an earlier bundle', async () => {
     const fleet = await LiveFleet.create()
     try {
-      const { pack } = await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')
-      const out = join(fleet.directory, 'v1.upgrade')
-      const signers = fleet.keys.release.slice(0, 2)
-      await pack({ source: sources[0], fleet: fleet.keys.trust.fleet, parents: [], expiresMs: FAR, out, signers })
+      const out = packedBy('0.1.0-a511d902', FROZEN, fleet.directory)
       const { stderr } = await fleet.spawn('p0')
       const client = await fleet.client()
       await client.injectUpgrade(out)

@@ -1,7 +1,8 @@
 /** SPEC H3, H16, N3: the store returns a value as it was written, and the store in memory agrees with it. */
+
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runInNewContext } from 'node:vm'
@@ -14,7 +15,7 @@ import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
 import { encodedBytes, passed } from '../../../../src/spec/stages/plain-values.ts'
 import type { KeyValueStore, Value } from '../../../../src/versions/author-api.ts'
 import { findInexact } from '../../../../src/versions/exact-values.ts'
-import { releasedModule } from '../../library/forms/packed-histories.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { assertSameValue, CHANGED, EXACT, MARKED, REFUSED } from './odd-values.ts'
 
 const leaf = fc.oneof(
@@ -116,27 +117,26 @@ describe('values in the store', () => {
   })
 
   it('H16: without the native decoder new entries keep their marks, and those of an earlier release read as before', async () => {
-    const release = '0.1.0-a511d902'
-    await releasedModule(directory, release, 'encoding/cbor.js')
+    // That release has stored the same values under `old/`, and `read.json` is what it read back.
+    const earlier = packedBy('0.1.0-a511d902', 'marked-strings', directory)
+    const before = JSON.parse(readFileSync(join(earlier, 'read.json'), 'utf8'))
     const program = `
-const { ObjectState: Earlier } = await import('${join(directory, release, 'package/dist/node/host/object-state.js')}')
-const { ObjectState: Present } = await import('${import.meta.resolve('../../../../node/base/sqlite/object-state.ts')}')
+const { ObjectState } = await import('${import.meta.resolve('../../../../node/base/sqlite/object-state.ts')}')
 const { Encoded } = await import('${import.meta.resolve('../../../../node/base/encoding/encoded-value.ts')}')
 const marked = ${JSON.stringify(MARKED)}
 const values = [marked, [marked], { marked }, Array(300).fill(marked), marked.repeat(500), 'hi \\ud83d']
-function using(State, written, read) {
-  const state = new State('${join(directory, 'earlier')}', { bulk: true })
+function using(written, read) {
+  const state = new ObjectState('${join(earlier, 'state')}', { bulk: true })
   const store = state.space('object')
   if (written) values.forEach((value, at) => store.put(written + at, value))
   const found = [...store.entries({ prefix: read })].map(([, value]) => value)
   state.close()
   return found
 }
-const before = using(Earlier, 'old/', 'old/')
-const found = { before, after: using(Present, 'new/', 'old/'), exact: using(Present, '', 'new/'), back: using(Earlier, '', 'new/') }
+const found = { after: using('new/', 'old/'), exact: using('', 'new/') }
 console.log(JSON.stringify({ ...found, values, sent: Encoded.of(values).value }))`
     const env = { ...process.env, CBOR_NATIVE_ACCELERATION_DISABLED: 'true' }
-    const { before, after, exact, back, values, sent } = JSON.parse(
+    const { after, exact, values, sent } = JSON.parse(
       execFileSync(process.execPath, ['--input-type=module', '-e', program], {
         env,
         encoding: 'utf8',
@@ -145,7 +145,6 @@ console.log(JSON.stringify({ ...found, values, sent: Encoded.of(values).value })
     )
     assert.equal(before[0], MARKED.slice(1))
     assert.deepEqual(after, before)
-    assert.deepEqual(back, before)
     for (const found of [exact, sent]) assert.deepEqual(found.slice(0, -1), values.slice(0, -1))
   })
 

@@ -1,4 +1,5 @@
 /** Checks the exact bytes that a service and its clients receive when requests are tunnelled through calls (SPEC Y8, Y9). */
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
@@ -16,8 +17,8 @@ import { passRequest, reusedConnections } from '../../../../node/library/program
 import { type Gateway, openGateway } from '../../../../node/peer/gateway/gateway.ts'
 import type { SimulationContext, Value } from '../../../../src/index.ts'
 import { freePort } from '../../../harness/daemons.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { unpackPackage } from '../../../rigs/release-fixtures/stored-archive.ts'
 import { callingPeer } from '../../peer/gateway/calling-peer.ts'
 
 type Receive = (step: Step) => Promise<Value>
@@ -209,16 +210,13 @@ describe('tunnelled requests and responses', () => {
     this.timeout(60_000)
     const directory = mkdtempSync(join(tmpdir(), 'release-'))
     try {
-      const release = join(import.meta.dirname, '../../../fixtures/releases/0.1.0-779d497')
-      unpackPackage(release, directory)
-      const old = await import(join(directory, 'package/dist/node/program/exchange.js'))
-      const { pass } = await import(join(directory, 'package/dist/node/program/ask.js'))
+      const old = await import(packedBy('0.1.0-779d497', 'tunnel.mjs', directory))
       const server = createServer((request, response) => {
         response.setHeader('x-target', request.url!)
         request.pipe(response)
       })
       const port = await portOf(server)
-      const tunnels = new old.Exchanges('me', (request: Request) => pass({ port }, request))
+      const tunnels = new old.Exchanges('me', (request: Request) => old.pass({ port }, request))
       const present = new HttpTunnels('me', (request) => passRequest({ port }, request))
       for (const length of [0, 5, 3_000_000]) {
         const body = new Uint8Array(length).fill(120)

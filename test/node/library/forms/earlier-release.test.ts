@@ -1,13 +1,14 @@
 /** Adding a form to a class that was packed by an earlier release. */
+
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { releases } from '../../../harness/frozen-release.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { CENTS, EUROS } from './box-office.ts'
-import { releasedModule } from './packed-histories.ts'
+import { previousModule } from './packed-histories.ts'
 import { PackedNode } from './packed-node.ts'
 import { envelopeOf, packVersions, rollbackOf } from './packed-versions.ts'
 
@@ -20,10 +21,9 @@ describe('a class that an earlier release packed', function () {
   after(() => rm(directory, { recursive: true }))
 
   it('can be upgraded with a form and rolled back, and `pack` warns that new callers must wait for the upgrade', async () => {
-    const { pack } = await releasedModule(directory, '0.1.0-a584021c', 'authoring/pack/pack.js')
-    const source = await writeSources(join(directory, 'v1'), EUROS)
-    const first = join(directory, 'v1.upgrade')
-    await pack({ source, fleet: testFleet().trust.fleet, parents: [], expiresMs: FAR, out: first })
+    // That release has packed the sources `EUROS`, which the next version imports.
+    const first = packedBy('0.1.0-a584021c', 'box-office/v1.upgrade', directory)
+    await writeSources(join(directory, 'v1'), EUROS)
     const next = await writeSources(join(directory, 'v2'), CENTS)
     const [second] = await packVersions(directory, [next], [first])
     assert.match(second!.warnings.join(), /packed by an earlier release, so callers of the new version wait/)
@@ -40,36 +40,31 @@ describe('a class that an earlier release packed', function () {
     await node.close()
   })
 
-  for (const release of releases)
-    it(`${release} can pack the next version, with hand-written adapters, of a class that this release packed`, async () => {
-      const own = join(directory, release, 'own')
-      const { pack } = await releasedModule(
-        directory,
-        release,
-        release.endsWith('779d497') ? 'pack/pack.js' : 'authoring/pack/pack.js'
-      )
-      const [first] = await packVersions(own, [await writeSources(join(own, 'v1'), EUROS)])
-      const files = [first!.file]
-      for (const [version, past] of [
-        [2, "'subtype'"],
-        [3, "'./past.ts'"]
-      ] as const) {
-        const source = await writeSources(join(own, `v${version}`), byHand(version, past))
-        const out = `${first!.file}${version}`
-        const parents = await Promise.all(files.map(envelopeOf))
-        await pack({ source, fleet: testFleet().trust.fleet, parents, expiresMs: FAR, out })
-        files.push(out)
+  it('the previous release can pack the next version, with hand-written adapters, of a class that this release packed', async () => {
+    const own = join(directory, 'own')
+    const { pack } = await previousModule(directory, 'authoring/pack/pack.js')
+    const [first] = await packVersions(own, [await writeSources(join(own, 'v1'), EUROS)])
+    const files = [first!.file]
+    for (const [version, past] of [
+      [2, "'subtype'"],
+      [3, "'./past.ts'"]
+    ] as const) {
+      const source = await writeSources(join(own, `v${version}`), byHand(version, past))
+      const out = `${first!.file}${version}`
+      const parents = await Promise.all(files.map(envelopeOf))
+      await pack({ source, fleet: testFleet().trust.fleet, parents, expiresMs: FAR, out })
+      files.push(out)
+    }
+    const node = await PackedNode.start(join(own, 'node'), 'BoxOffice', files)
+    for (const version of [1, 2, 3]) {
+      for (const caller of [1, 2, 3]) {
+        await node.call(caller, 'put', 'order/a', { price: caller })
+        for (const other of [1, 2, 3]) assert.deepEqual(await node.call(other, 'get', 'order/a'), { price: caller })
       }
-      const node = await PackedNode.start(join(own, 'node'), 'BoxOffice', files)
-      for (const version of [1, 2, 3]) {
-        for (const caller of [1, 2, 3]) {
-          await node.call(caller, 'put', 'order/a', { price: caller })
-          for (const other of [1, 2, 3]) assert.deepEqual(await node.call(other, 'get', 'order/a'), { price: caller })
-        }
-        if (version < 3) await node.upgrade()
-      }
-      await node.close()
-    })
+      if (version < 3) await node.upgrade()
+    }
+    await node.close()
+  })
 })
 
 /** Returns source files that do not use forms. */

@@ -1,9 +1,10 @@
-/** SPEC V16: peers of an earlier release serve callers of both versions with code that was derived from a form. */
+/** SPEC V16: peers of the previous release serve callers of both versions with code that was derived from a form. */
+
 import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
-import { unpackRelease } from '../../../harness/frozen-release.ts'
+import { unpackPrevious } from '../../../harness/frozen-release.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { CENTS, EUROS } from './box-office.ts'
 
@@ -14,7 +15,7 @@ describe('a fleet of two releases', function () {
   it('every peer serves both versions, before and after its upgrade', async () => {
     const unpacked = join(fleet.directory, 'released')
     mkdirSync(unpacked)
-    unpackRelease('0.1.0-a584021c', unpacked)
+    unpackPrevious(unpacked)
     const program = join(unpacked, 'package/node/bin/upstart-peer.js')
     const present = await fleet.spawn('present', 'g0')
     const bootstrap = present.addresses

@@ -1,4 +1,4 @@
-/** Like packed-histories.test.ts, but with random versions, on the runtimes of all releases. */
+/** Like packed-histories.test.ts, but with random versions, on the runtimes of this release and of the previous one. */
 import { testPackedHistories } from './packed-histories.ts'
 
 describe('random histories of packed forms', function () {

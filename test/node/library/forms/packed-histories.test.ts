@@ -1,8 +1,10 @@
-/** SPEC V15 to V18, U14: packed versions and their rollback, on the runtimes of this release and of an earlier one. */
+/** SPEC V15 to V18, U14: packed versions and their rollback, on the runtimes of this release and of the previous one. */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { PREVIOUS } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { playPacked } from './packed-histories.ts'
 
@@ -19,11 +21,11 @@ describe('histories of packed forms', function () {
     assert.ok((await playPacked(directory, { seed: 1, histories: 2, given })) > 0)
   })
 
-  it('all versions behave like one sequential object across a hand-written change of keys, on peers of release a584021c @long', async () => {
+  it('all versions behave like one sequential object across a hand-written change of keys, on peers of the previous release @long', async () => {
     await playPacked(directory, {
       seed: 2,
       histories: 2,
-      on: ['0.1.0-a584021c'],
+      on: [PREVIOUS],
       given: ['form', 'by hand', 'undo', 'form']
     })
   })

@@ -1,10 +1,11 @@
 /** Runs random histories on packed versions, including forms, rollbacks, reintroduced versions and a hand-written version. */
+
 import { existsSync, mkdtempSync } from 'node:fs'
 import { mkdir, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Generator } from '../../../../src/prng.ts'
-import { releases, releasesBefore, unpackRelease } from '../../../harness/frozen-release.ts'
+import { PREVIOUS, unpackPrevious } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
@@ -15,23 +16,21 @@ import { type Lineage, randomLineage, type Step, sourcesOf } from './random-line
 const HERE = import.meta.dirname
 const ROOT = resolve(HERE, '../../../..')
 
-/** Imports a module of an earlier release. @param path the module's path relative to `node` */
-export async function releasedModule(directory: string, release: string, path: string): Promise<any> {
-  const unpacked = join(directory, release)
+/** Imports a module of the previous release. @param path the module's path relative to `node` */
+export async function previousModule(directory: string, path: string): Promise<any> {
+  const unpacked = join(directory, PREVIOUS)
   if (!existsSync(unpacked)) {
     await mkdir(unpacked, { recursive: true })
-    unpackRelease(release, unpacked)
+    unpackPrevious(unpacked)
     await symlink(join(ROOT, 'node_modules'), join(unpacked, 'node_modules'))
   }
   return await import(join(unpacked, 'package/dist/node', path))
 }
 
-/** The code with which peers of an earlier release run objects. */
-export async function releasedRuntimes(directory: string, release: string): Promise<Runtimes> {
-  const name = release.endsWith('779d497') ? 'runtime' : 'object-runtime'
-  const folder = releasesBefore('0.2.0-b996f7db').includes(release) ? 'host' : 'runtime'
-  const { ObjectRuntime } = await releasedModule(directory, release, `${folder}/${name}.js`)
-  const { Transform } = await releasedModule(directory, release, `${folder}/transform.js`)
+/** The code with which peers of the previous release run objects. */
+export async function previousRuntimes(directory: string): Promise<Runtimes> {
+  const { ObjectRuntime } = await previousModule(directory, 'peer/runtime/object-runtime.js')
+  const { Transform } = await previousModule(directory, 'peer/runtime/transform.js')
   return { ObjectRuntime, Transform }
 }
 
@@ -50,8 +49,8 @@ async function packedVersions(directory: string, lineage: Lineage): Promise<stri
   return files
 }
 
-/** @param others decides randomly when the state is converted while the object is serving. If it is undefined, that never happens. */
-function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generator | undefined): Subject {
+/** @param others decides randomly when the state is converted while the object is serving. */
+function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generator): Subject {
   let oldest = 1
   const howOf = (version: number) => steps[version - 1]?.how
   /** A rollback replaces the version before it. Peers may either skip that version or run it first. */
@@ -68,7 +67,7 @@ function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generat
   return {
     call: (version, method, ...args: any[]) => node.call(version, method, ...args),
     work: async () => {
-      if (others === undefined || others.below(2) === 0) return
+      if (others.below(2) === 0) return
       if (node.isConverting) await (others.below(3) === 0 ? node.convertCopy() : node.follow())
       else if (node.version < steps.length) await node.copyAhead(nextOf(others))
     },
@@ -114,11 +113,9 @@ export async function playPacked(shared: string, init: PlayInit): Promise<number
   const files = await packedVersions(directory, lineage)
   for (let history = 1; history <= histories; history++) {
     const release = on[(history - 1) % on.length]!
-    const runtimes = release === THIS_RELEASE ? undefined : await releasedRuntimes(shared, release)
+    const runtimes = release === THIS_RELEASE ? undefined : await previousRuntimes(shared)
     const node = await PackedNode.start(join(directory, `node${history}`), 'Rows', files, runtimes)
-    // The oldest releases convert the state only after the object has stopped.
-    const convertsAhead = !releasesBefore('0.2.0-b996f7db').includes(release)
-    const subject = subjectOf(node, lineage, convertsAhead ? new Generator(seed + history) : undefined)
+    const subject = subjectOf(node, lineage, new Generator(seed + history))
     const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}, on ${release}`
     try {
       await playHistory(draw, subject, { title, plan, same, marking: byHand?.version, steps: 60 })
@@ -131,8 +128,8 @@ export async function playPacked(shared: string, init: PlayInit): Promise<number
 }
 
 /**
- * Defines a test for each seed. Each test packs its versions once, and the runtimes of all releases take turns to run its
- * histories, so another release does not add to the cost.
+ * Defines a test for each seed. Each test packs its versions once, and the runtimes of this release and of the previous one take
+ * turns to run its histories.
  */
 export function testPackedHistories(seeds: readonly number[], histories: number): void {
   let directory: string
@@ -140,7 +137,7 @@ export function testPackedHistories(seeds: readonly number[], histories: number)
     directory = mkdtempSync(join(tmpdir(), 'upstart-histories-'))
   })
   after(() => removeDirectory(directory))
-  const all = [THIS_RELEASE, ...releases]
+  const all = [THIS_RELEASE, PREVIOUS]
   for (const seed of seeds) {
     // The seed also selects the first runtime, so that a few seeds with a few histories still cover every runtime.
     const on = all.map((_, at) => all[(seed + at) % all.length]!)

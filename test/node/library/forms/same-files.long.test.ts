@@ -1,17 +1,17 @@
 /** SPEC H8: an upgrade preserves the files, regardless of how the state is converted and which release runs the upgrade. */
+
 import assert from 'node:assert/strict'
-import { linkSync, mkdirSync, mkdtempSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
+import { linkSync, mkdirSync, mkdtempSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { TRANSFORM } from '../../../../node/authoring/scaffold/scaffold.ts'
 import { filesOf } from '../../../../node/base/sqlite/object-state.ts'
 import { Generator } from '../../../../src/prng.ts'
-import { releases } from '../../../harness/frozen-release.ts'
 import { describeTree, RandomTree } from '../../../harness/random-tree.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { CENTS, EUROS } from './box-office.ts'
-import { releasedRuntimes } from './packed-histories.ts'
+import { previousRuntimes } from './packed-histories.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
 import { packVersions, rollbackOf } from './packed-versions.ts'
 
@@ -24,9 +24,6 @@ export default defineUpgrade({ version: 2, description: 'orders',
   classes: { BoxOffice: { object: './box-office.ts', past: 'subtype', transform: './transform.ts' } } })
 `
 }
-
-/** These releases lose hard links and attributes when they copy the state, before a migration sees it. */
-const WITH_PLAIN_COPIER = ['0.1.0-779d497', '0.1.0-a584021c']
 
 describe('the files of an object after an upgrade', function () {
   this.timeout(120_000)
@@ -82,17 +79,9 @@ describe('the files of an object after an upgrade', function () {
     symlinkSync(join(root, 'sparse'), join(root, 'absolute'))
   }
 
-  function addPlainFiles(root: string): void {
-    mkdirSync(join(root, 'below'), { mode: 0o750 })
-    writeFileSync(join(root, 'below/run'), '#!/bin/sh', { mode: 0o755 })
-    writeFileSync(join(root, 'secret'), 'data', { mode: 0o600 })
-    for (const name of ['below/run', 'below', 'secret', '']) utimesSync(join(root, name), 1000, 1000)
-  }
-
   /** Upgrades, and asserts that the file tree is the same as when the old version stopped. */
-  async function upgrade(node: PackedNode, to: number, keepsTimes = true): Promise<void> {
-    const withoutTime = (text: string): string => (keepsTimes ? text : text.split(' ').toSpliced(2, 1).join(' '))
-    const read = () => [...describeTree(filesIn(node))].map(([path, text]) => [path, withoutTime(text)])
+  async function upgrade(node: PackedNode, to: number): Promise<void> {
+    const read = () => [...describeTree(filesIn(node))]
     const before = read()
     await node.upgrade(to)
     assert.deepEqual(read(), before, `version ${to}`)
@@ -125,20 +114,16 @@ describe('the files of an object after an upgrade', function () {
     await upgrade(node, 2)
   })
 
-  for (const release of releases)
-    it(`H8 a bundle from this release keeps the tree on a peer of ${release}`, async () => {
-      const runtimes = await releasedRuntimes(directory, release)
-      // The copier of the first release also resets all times.
-      const keepsTimes = release !== releases[0]
-      for (const files of [byForm, byHand]) {
-        const node = await start(files, runtimes)
-        if (WITH_PLAIN_COPIER.includes(release)) addPlainFiles(filesIn(node))
-        else grow(node, 6)
-        await upgrade(node, 2, keepsTimes)
-        if (files === byForm) {
-          await node.learn(byForm[2]!)
-          await upgrade(node, 3, keepsTimes)
-        }
+  it('H8 a bundle from this release keeps the tree on a peer of the previous release', async () => {
+    const runtimes = await previousRuntimes(directory)
+    for (const files of [byForm, byHand]) {
+      const node = await start(files, runtimes)
+      grow(node, 6)
+      await upgrade(node, 2)
+      if (files === byForm) {
+        await node.learn(byForm[2]!)
+        await upgrade(node, 3)
       }
-    })
+    }
+  })
 })

@@ -1,10 +1,11 @@
 /** SPEC U14: forms combined with rollbacks, corrections and hand-written parts. */
+
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeSources } from '../../authoring/pack/sets.ts'
-import { releasedRuntimes } from './packed-histories.ts'
+import { previousRuntimes } from './packed-histories.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
 import { packVersions, rollbackOf } from './packed-versions.ts'
 
@@ -144,13 +145,13 @@ export default (context) => {
     })
   })
 
-  it('U14 peers of this and of an earlier release keep the data of a skipped future adapter even without a form', async () => {
+  it('U14 peers of this and of the previous release keep the data of a skipped future adapter even without a form', async () => {
     const sources = {
       'shop.ts': 'export default class Shop extends MarkedEntries {}',
       'future.ts': 'export default futureAdapter([])'
     }
     const files = await undone(await next([first], sources, "future: './future.ts', past: 'subtype'"))
-    for (const runtimes of [undefined, await releasedRuntimes(directory, '0.1.0-779d497')])
+    for (const runtimes of [undefined, await previousRuntimes(directory)])
       await withNode(
         files,
         async (node) => {

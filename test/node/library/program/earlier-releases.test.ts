@@ -1,9 +1,10 @@
-/** SPEC J3: peers of earlier releases can run bundles whose files are included as one archive. */
+/** SPEC J3: peers of the previous release can run bundles whose files are included as one archive. */
+
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LiveFleet } from '../../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
 
 const FILES = {
   'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
@@ -19,35 +20,34 @@ require('node:http').createServer((request, response) => {
   'service/node_modules/one more/index.js': 'module.exports = 1'
 }
 
-describe('archives on peers of earlier releases (real processes)', function () {
+describe('archives on peers of the previous release (real processes)', function () {
   this.timeout(120_000)
-  for (const name of releases)
-    it(`${name} unpacks and runs a service, which keeps its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
-      const fleet = await LiveFleet.create()
-      const release = new FrozenRelease(name, {})
-      try {
-        for (const [path, text] of Object.entries(FILES)) {
-          const file = join(fleet.directory, 'v1', path)
-          await mkdir(dirname(file), { recursive: true })
-          await writeFile(file, text)
-        }
-        const program = join(release.old.release, 'node/bin/upstart-peer.js')
-        const peer = await fleet.spawn('p0', 'g0', [], { program, environment: { NODE_OPTIONS: '' } })
-        const client = await fleet.client()
-        await client.injectUpgrade(await fleet.pack('v1', join(fleet.directory, 'v1')))
-        const add = () =>
-          client.call({
-            class: 'Count',
-            version: 1,
-            method: 'add',
-            args: [],
-            to: { peer: peer.peer },
-            timeoutMs: 60_000
-          })
-        assert.deepEqual([await add(), await add()], [1, 2])
-      } finally {
-        await fleet.close()
-        release.remove()
+  it('such a peer unpacks and runs a service, which keeps its data', async () => {
+    const fleet = await LiveFleet.create()
+    const release = new FrozenRelease(PREVIOUS, {})
+    try {
+      for (const [path, text] of Object.entries(FILES)) {
+        const file = join(fleet.directory, 'v1', path)
+        await mkdir(dirname(file), { recursive: true })
+        await writeFile(file, text)
       }
-    })
+      const program = join(release.old.release, 'node/bin/upstart-peer.js')
+      const peer = await fleet.spawn('p0', 'g0', [], { program, environment: { NODE_OPTIONS: '' } })
+      const client = await fleet.client()
+      await client.injectUpgrade(await fleet.pack('v1', join(fleet.directory, 'v1')))
+      const add = () =>
+        client.call({
+          class: 'Count',
+          version: 1,
+          method: 'add',
+          args: [],
+          to: { peer: peer.peer },
+          timeoutMs: 60_000
+        })
+      assert.deepEqual([await add(), await add()], [1, 2])
+    } finally {
+      await fleet.close()
+      release.remove()
+    }
+  })
 })

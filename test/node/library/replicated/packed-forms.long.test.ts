@@ -1,13 +1,13 @@
 /** SPEC E10: replicated forms as `pack` compiles them. */
+
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
-import { releasedModule } from '../forms/packed-histories.ts'
 import { PackedNode } from '../forms/packed-node.ts'
-import { envelopeOf, packVersions, rollbackOf } from '../forms/packed-versions.ts'
+import { packVersions, rollbackOf } from '../forms/packed-versions.ts'
 
 const FIRST = `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
 export default class Shop extends Replicated {
@@ -24,8 +24,8 @@ describe('packed replicated forms', function () {
   let directory: string
   let files: string[]
   let node: PackedNode
-  /** The `pack` of an earlier release, while that release is used to pack the versions. */
-  let releasedPack: ((options: object) => Promise<unknown>) | undefined
+  /** The directory of the upgrade files that an earlier release has packed from the same sources, while they are used. */
+  let frozen: string | undefined
 
   /** Packs the next version, and upgrades to it. @param former the version whose sources it extends */
   async function release(former: number, form: string | null, fields = ''): Promise<string[]> {
@@ -46,11 +46,8 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
     }
     mkdirSync(source, { recursive: true })
     for (const [name, text] of Object.entries(sources)) writeFileSync(join(source, name), text)
-    if (releasedPack !== undefined) {
-      const out = `${source}.upgrade`
-      const parents = await Promise.all(files.map(envelopeOf))
-      await releasedPack({ source, fleet: testFleet().trust.fleet, parents, expiresMs: FAR, out })
-      await install(out)
+    if (frozen !== undefined) {
+      await install(join(frozen, `v${version}.upgrade`))
       return []
     }
     const [packed] = await packVersions(directory, [source], files)
@@ -67,7 +64,7 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'replicated-forms-'))
     files = []
-    releasedPack = undefined
+    frozen = undefined
   })
   async function begin(): Promise<void> {
     await release(0, null)
@@ -117,12 +114,12 @@ export default defineUpgrade({ version: ${version + 1}, description: 'back', rep
   })
 
   it('E10: every version can read values that an earlier release stored in three forms', async () => {
-    releasedPack = (await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')).pack
+    frozen = packedBy('0.1.0-a511d902', 'replicated-forms', directory)
     await begin()
     await release(2, 'from: (order, last) => ({ order, note: last?.note ?? null }), to: ({ order }) => order')
     const noted = { order: { price: 500, zone: 'stalls' }, note: 'late' }
     await node.call(3, 'put', 'b', noted)
-    releasedPack = undefined
+    frozen = undefined
     assert.deepEqual(await release(3, 'from: (noted) => [noted], to: ([noted]) => noted'), [])
     assert.deepEqual(await node.call(4, 'get', 'a'), [{ order: { price: 200, zone: 'box' }, note: null }])
     assert.deepEqual(await node.call(4, 'get', 'b'), [noted])

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { immediateSchedule } from '../../../../sim/scenario.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
 import { ballast, CLASS, type MadeUpgrade, makeUpgrade } from '../../../harness/sized-upgrades.ts'
 
 describe('bundles of many pieces between releases (SPEC O7, J3; real processes)', function () {
@@ -10,21 +10,20 @@ describe('bundles of many pieces between releases (SPEC O7, J3; real processes)'
   let earlier: FrozenRelease
   afterEach(() => earlier.remove())
 
-  for (const name of releases)
-    it(`a peer of ${name} sends a bundle to this release, and receives one from it`, async () => {
-      earlier = new FrozenRelease(name, {})
-      const old = await fleet.spawn('old', 'g0', [], { program: join(earlier.old.release, 'node/bin/upstart-peer.js') })
-      const own = await fleet.embed('own', 'g1', { bootstrap: old.addresses })
-      const clients = [await fleet.client(old.addresses), await fleet.client(own.addresses())]
-      const made: MadeUpgrade[] = []
-      const isRun = async (): Promise<boolean> => {
-        const statuses = await Promise.all(clients.map((client) => client.status()))
-        return statuses.every(({ objects }) => objects[CLASS]?.version === made.length)
-      }
-      for (const client of clients) {
-        // The bundle is larger than any window.
-        await client.injectUpgrade(await makeUpgrade(fleet.keys, made, ballast(10e6), immediateSchedule))
-        await until(`both run version ${made.length}`, isRun, 120_000)
-      }
-    })
+  it('a peer of the previous release sends a bundle to this release, and receives one from it', async () => {
+    earlier = new FrozenRelease(PREVIOUS, {})
+    const old = await fleet.spawn('old', 'g0', [], { program: join(earlier.old.release, 'node/bin/upstart-peer.js') })
+    const own = await fleet.embed('own', 'g1', { bootstrap: old.addresses })
+    const clients = [await fleet.client(old.addresses), await fleet.client(own.addresses())]
+    const made: MadeUpgrade[] = []
+    const isRun = async (): Promise<boolean> => {
+      const statuses = await Promise.all(clients.map((client) => client.status()))
+      return statuses.every(({ objects }) => objects[CLASS]?.version === made.length)
+    }
+    for (const client of clients) {
+      // The bundle is larger than any window.
+      await client.injectUpgrade(await makeUpgrade(fleet.keys, made, ballast(10e6), immediateSchedule))
+      await until(`both run version ${made.length}`, isRun, 120_000)
+    }
+  })
 })

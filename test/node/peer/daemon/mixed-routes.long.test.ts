@@ -1,7 +1,8 @@
-/** A halt for a broken route, and its waiver, between real peers of this release and of release 0.8.0 (SPEC S65). */
+/** A halt for a broken route, and its waiver, between real peers of this release and of the previous release (SPEC S65). */
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { FrozenRelease } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
 import { Traffic } from '../../platform/rehearsal/daemon/site.ts'
 
@@ -21,13 +22,13 @@ schedule: { canary: { where: { till: ${canary.name} }, soak: ${SOAK_MS}ms } }\n`
   }).listen(process.env.PORT)`
 })
 
-describe('a broken route in a fleet with release 0.8.0', function () {
+describe('a broken route in a fleet with the previous release', function () {
   this.timeout(900_000)
   let fleet: TillFleet
   let earlier: FrozenRelease
   beforeEach(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease('0.8.0-4f8e6b3e', {})
+    earlier = new FrozenRelease(PREVIOUS, {})
     const labels = ['till-1', 'till-2'].map((name) => ['--label', `till=${name}`])
     await fleet.start(labels, {}, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
   })
@@ -36,7 +37,7 @@ describe('a broken route in a fleet with release 0.8.0', function () {
     earlier.remove()
   })
 
-  for (const [at, release] of ['0.8.0', 'this release'].entries())
+  for (const [at, release] of ['the previous release', 'this release'].entries())
     it(`S65: the other host obeys a canary of ${release}, until retry waives the route`, async () => {
       const canary = fleet.tills[at]!
       const other = fleet.tills[1 - at]!

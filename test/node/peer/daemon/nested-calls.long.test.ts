@@ -12,7 +12,6 @@ import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import { positionAt } from '../../../../src/versions/call-order.ts'
 import type { Leg } from '../../../fixtures/fleet/courier1/object.ts'
 import { allAt, assertUnavailable, FIXTURES, LiveFleet, until } from '../../../harness/fleet.ts'
-import { unpackRelease } from '../../../harness/frozen-release.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
 const PATIENCE_MS = 60_000
@@ -222,20 +221,4 @@ describe('V19: nested calls during a drain (real peers)', function () {
       open('go')
       assert.deepEqual(await admitted, [1, 1, 1])
     })
-
-  it('N21: calls pass through upstart-peer 0.7.0, and those that return during a drain wait as they used to', async () => {
-    await begin({ drainMs: 5_000 })
-    unpackRelease('0.7.0-f8973a7f', fleet.directory)
-    const program = file('package/node/bin/upstart-peer.js')
-    const earlier = { id: (await fleet.spawn('earlier', 'g0', fleet.bootstrap, { program })).peer }
-    await allServe(3)
-    assert.deepEqual(await follow(a, [to(earlier), to(b), to(earlier), to(a)]), [1, 1, 1, 1, 1])
-    const leaving = follow(a, [gate('leave'), to(a), to(earlier)])
-    const returning = follow(a, [gate('return'), to(earlier), to(a)])
-    await Promise.all(['leave', 'return'].map(reached))
-    await restart()
-    for (const name of ['leave', 'return']) open(name)
-    assert.deepEqual(await Promise.all([leaving, returning]), [[1, 1, 1], 'OutcomeUnknown'])
-    assert.deepEqual([await follow(a, []), object(a).cutCalls], [[1], 1])
-  })
 })

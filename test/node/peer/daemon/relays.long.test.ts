@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { generateKeyFiles, readSeed } from '../../../../node/peer/keys/operator-keys.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../../harness/host-network.ts'
 
 const HUB = '198.51.100.1'
@@ -54,7 +54,7 @@ describe('two members of a group in an open fleet, behind routers (network names
   })
 })
 
-describe('two members behind routers, a public one, and one of an earlier release (network namespaces)', function () {
+describe('two members behind routers, a public one, and one of the previous release (network namespaces)', function () {
   this.timeout(180_000)
   let network: HostNetwork | undefined
   let fleet: LiveFleet
@@ -63,7 +63,7 @@ describe('two members behind routers, a public one, and one of an earlier releas
     network = await HostNetwork.create()
     if (network === undefined) this.skip() // lacks: the right to make network namespaces
     fleet = await LiveFleet.create(0, true)
-    release = new FrozenRelease(releases[0]!, {})
+    release = new FrozenRelease(PREVIOUS, {})
   })
   after(async () => {
     await fleet?.close()

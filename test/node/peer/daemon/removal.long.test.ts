@@ -1,4 +1,5 @@
-/** SPEC L30, T18 on real peers, one of which runs release 0.4.0 at times. Each test of the fleet depends on those before it. */
+/** SPEC L30, T18 on real peers. Each test of the fleet depends on those before it. */
+
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { cpSync, existsSync, globSync, readFileSync, writeFileSync } from 'node:fs'
@@ -15,7 +16,6 @@ import { inProcess } from '../../cli/in-process.ts'
 import { ask, BOUND_MS, Site } from '../../platform/rehearsal/daemon/site.ts'
 import { FakeHost, UNIT } from '../../platform/servers/root-agent/fake-host.ts'
 
-const EARLIER = '0.4.0-538c682e'
 const ROOT = join(import.meta.dirname, '../../../..')
 const HTTP = `require('node:http').createServer((_, response) => response.end('{}')).listen(process.env.PORT)`
 const JOURNAL = `{ object: { command: ['node', './server.mjs'], listen: 'port', http: true }`
@@ -32,16 +32,14 @@ export default defineUpgrade({ version: ${version}, description: '', classes: { 
 describe('upstart remove in a fleet of real peers', function () {
   this.timeout(600_000)
   let site: Site
-  let release: FrozenRelease
   const ports = new Map<string, number>()
   const running = new Map<string, Daemon>()
 
-  async function start(name: string, isEarlier = false): Promise<void> {
+  async function start(name: string): Promise<void> {
     await stop(name)
     if (!ports.has(name)) ports.set(name, await freePort())
-    const program = isEarlier ? join(release.old.release, 'node/bin/upstart-peer.js') : undefined
     const flags = ['--proxy', `Journal@1=127.0.0.1:${ports.get(name)}`, '--allow', 'network', '--keep', '1s']
-    running.set(name, await site.start(name, flags, program, { UPSTART_TEST_SPEED: '10' }))
+    running.set(name, await site.start(name, flags, undefined, { UPSTART_TEST_SPEED: '10' }))
   }
   async function stop(name: string, signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<void> {
     if (running.has(name)) await site.fleet.processes.stop(running.get(name)!, signal)
@@ -66,12 +64,11 @@ describe('upstart remove in a fleet of real peers', function () {
 
   before(async () => {
     Object.assign(process.env, { UPSTART_SETTLE: '1s' })
-    release = new FrozenRelease(EARLIER, {})
     site = await Site.create()
     for (const name of ['replica.ts', 'v1'])
       cpSync(join(ROOT, 'examples/kv', name), site.at('all', name), { recursive: true })
     writeVersion(1, `KV: { object: './kv.ts' }, Journal: ${JOURNAL} }, Loop: { server: ${JSON.stringify(SERVER)} }`)
-    for (const name of ['a', 'b', 'c']) await start(name, name === 'c')
+    for (const name of ['a', 'b', 'c']) await start(name)
     await site.until('the peers know each other', ({ peers }) => peers.length === 3)
     await site.upstart('roster --group g')
     await site.upstart('deploy all/v1')
@@ -81,16 +78,10 @@ describe('upstart remove in a fleet of real peers', function () {
   after(async () => {
     delete process.env['UPSTART_SETTLE']
     await site?.close()
-    release?.remove()
   })
 
-  it('refuses next to release 0.4.0, and then because a listener has had a client', async () => {
-    assert.match(await site.upstart('remove Journal --force', 2), /c \S+ runs a release before 0\.5\.0/)
-    await start('c')
-    await site.until(
-      'c is updated, and b has reported its client',
-      ({ peers }) => peers.every(({ obeys }) => obeys) && peers.some(({ listeners }) => listeners![0]?.inUse)
-    )
+  it('refuses because a listener has had a client', async () => {
+    await site.until('b has reported its client', ({ peers }) => peers.some(({ listeners }) => listeners?.[0]?.inUse))
     assert.match(await site.upstart('remove Journal', 1), /StillNeeded.*clients on b/s)
     await site.upstart('backup before --data b')
   })
@@ -106,16 +97,6 @@ describe('upstart remove in a fleet of real peers', function () {
       assert.doesNotMatch(JSON.stringify(findings), /Journal/)
     }
     assert.match(await site.upstart('call KV get key --at 1'), /value/)
-  })
-
-  it('is run again by a downgraded peer, which the status names, and whose data cannot be discarded meanwhile', async () => {
-    await start('c', true)
-    await site.until('the status names c', ({ concerns }) => /^c \S+ cannot obey/.test(concerns![0]?.text ?? ''))
-    await until('c serves', () => ask(ports.get('c')!, 'GET', '/entries').then(Boolean, () => false), BOUND_MS)
-    assert.match(await site.upstart('discard Journal --data c', 1), /has not ended it yet/)
-    await start('c')
-    await untilCalm()
-    assert.equal(await isPortTaken(ports.get('c')!), false)
   })
 
   it('ends a replicated class and a server', async () => {
@@ -182,7 +163,7 @@ describe('upstart remove of a server under its own unit (a real peer)', function
   it('L30: the unit keeps running, and neither a restart of the peer nor a discard touches it', async function () {
     if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
     await using stack = new AsyncDisposableStack()
-    const release = stack.adopt(new FrozenRelease(EARLIER, {}), (one) => one.remove())
+    const release = stack.adopt(new FrozenRelease('0.4.0-538c682e', {}), (one) => one.remove())
     const host = stack.adopt(new FakeHost(), (one) => one.remove())
     const directory = release.file('unit')
     cpSync(join(directory, 'host'), host.root, { recursive: true })

@@ -2,12 +2,13 @@
  * SPEC J3, D7: this release continues with the applications that an earlier release stored, next to a host of that release. The tests
  * of each fleet continue each other.
  */
+
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isPortTaken } from '../../../../node/base/os/listening-ports.ts'
 import { Daemons } from '../../../harness/daemons.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
 import {
   askDesk,
   commitDirectory,
@@ -55,7 +56,7 @@ class StoredDesk {
 
   /** Deploys the commit that the fixture leaves to the tests. */
   deployFurther(): Promise<any> {
-    commitDirectory(this.file('repository'), join(this.release.programs, 'desk/further'), 'further')
+    commitDirectory(this.file('repository'), join(PROGRAMS, 'desk/further'), 'further')
     return this.run('deploy', 'repository', '--sign', 'me', '--for', '5m')
   }
 
@@ -112,7 +113,6 @@ for (const name of releasesSince('0.5.0-ed1b6303')) {
       const again = await fleet.run('deploy', 'repository', '--sign', 'me', '--for', '2m')
       const status = await fleet.run('status')
       assert.deepEqual([again.version, status.head.hash], [5, fleet.answers['status'].head.hash])
-      assertFields(status.log, fleet.answers['status'].log, 'log')
     })
 
     it('U30, Y31: a further release migrates the data on the hosts of both releases', async () => {

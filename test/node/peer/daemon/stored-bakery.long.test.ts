@@ -3,11 +3,12 @@
  * tests use only commands and requests, and continue each other. Each host first runs alone, so that it can know these facts only
  * from its own disk.
  */
+
 import assert from 'node:assert/strict'
 import { cpSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
 import { BAKERY_VERSIONS, Bakery, type BakeryHost } from '../../../rigs/release-fixtures/bakery.ts'
 import { INSTALLATION } from '../../platform/rehearsal/postgres/live-server.ts'
 
@@ -26,7 +27,7 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
     before(async () => {
       release = new FrozenRelease(name, {})
       stored = JSON.parse(readFileSync(release.file('bakery/answers.json'), 'utf8')).status
-      bakery = new Bakery({ ...release.present, directory: release.file('bakery') }, join(release.programs, 'bakery'))
+      bakery = new Bakery({ ...release.present, directory: release.file('bakery') }, join(PROGRAMS, 'bakery'))
       await bakery.start('a')
     })
     after(async () => {
@@ -36,7 +37,6 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
 
     async function assertStoredFaults(host: BakeryHost): Promise<void> {
       const { log } = await bakery.status(host)
-      assertFields(log, stored.log, 'log')
       const peers = [findHost(stored, 'b').peer]
       assert.partialDeepStrictEqual(log[leftFault - 1], { standing: 'faulty', fault: { cause: 'halted', peers } })
       assert.partialDeepStrictEqual(log[passedSmoke - 1], { standing: 'good', smokeTest: { state: 'passed' } })
@@ -87,7 +87,7 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
     })
 
     it('the placed class keeps its state, and a version without "hosts" keeps it on the hosts with its label', async () => {
-      cpSync(join(release.programs, 'bakery/later'), release.file('bakery/later'), { recursive: true })
+      cpSync(join(PROGRAMS, 'bakery/later'), release.file('bakery/later'), { recursive: true })
       await bakery.run('deploy', 'later', '--no-undo', '--sign', 'me')
       await bakery.start('new')
       const isUpgraded = ({ objects }: any): boolean => objects.Oven?.serving && objects.Oven.version > lossy
@@ -96,7 +96,7 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
       assert.partialDeepStrictEqual((await bakery.status('a')).objects.Oven, { version: 0, why: { kind: 'where' } })
     })
 
-    it('U35: the released command finds that the current peers support smoke tests', async () => {
+    it('U35: the command of the previous release finds that the current peers support smoke tests', async () => {
       // The released package does not contain the bundler that packing needs.
       symlinkSync(join(release.present.release, 'node_modules'), join(release.old.release, '../node_modules'))
       const directory = bakery.commit('Door', 'first')

@@ -3,10 +3,11 @@
  * tests use only commands and requests, and continue each other. Each host first runs alone, so that it can know these facts only
  * from its own disk.
  */
+
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
 import { FERRY_HOSTS, FERRY_VERSIONS, Ferry, type FerryHost } from '../../../rigs/release-fixtures/ferry.ts'
 
 const { failedAdapter, oldestKept, running, faulty, correction } = FERRY_VERSIONS
@@ -26,7 +27,7 @@ for (const name of releasesSince('0.10.0-6dd32237'))
     before(() => {
       release = new FrozenRelease(name, {})
       stored = JSON.parse(readFileSync(release.file('ferry/answers.json'), 'utf8'))
-      ferry = new Ferry({ ...release.present, directory: release.file('ferry') }, join(release.programs, 'ferry'))
+      ferry = new Ferry({ ...release.present, directory: release.file('ferry') }, join(PROGRAMS, 'ferry'))
     })
     after(async () => {
       await ferry?.close()
@@ -38,7 +39,6 @@ for (const name of releasesSince('0.10.0-6dd32237'))
         await ferry.start(host)
         await ferry.untilEdition('Timetable', 'fourth', host)
         const { log, halts } = await ferry.status(host)
-        assertFields(log, stored.status.log, 'log')
         assert.equal(log[failedAdapter - 1].standing, 'faulty')
         assert.partialDeepStrictEqual(halts, [{ version: failedAdapter, cause: 'code', peers: [findHost('b').peer] }])
         assert.deepEqual(log[correction - 1].firstHosts, stored.status.log[correction - 1].firstHosts)

@@ -1,15 +1,17 @@
 /** SPEC J3, D7: this release can use the data that earlier releases stored for forms, rollbacks and replicated classes. */
+
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Client, createClient, type RunningPeer } from '../../../../node/index.ts'
-import type * as Shop from '../../../fixtures/releases/0.1.0-a511d902/programs/shop/client.ts'
-import type Queue from '../../../fixtures/releases/0.1.0-a511d902/programs/shop/v1/queue.ts'
+import type * as Shop from '../../../fixtures/release-programs/shop/client.ts'
+import type Queue from '../../../fixtures/release-programs/shop/v1/queue.ts'
 import { startHere } from '../../../harness/embedded-peers.ts'
 import { until } from '../../../harness/fleet.ts'
 import {
   exportSources,
   FrozenRelease,
+  PROGRAMS,
   releases,
   releasesBefore,
   releasesSince
@@ -26,7 +28,7 @@ for (const name of releasesSince('0.1.0-a511d902')) {
     before(async () => {
       release = new FrozenRelease(name, {})
       const hooks = exportSources()
-      shop = await import(join(release.programs, 'shop/client.ts')).finally(() => hooks.deregister())
+      shop = await import(join(PROGRAMS, 'shop/client.ts')).finally(() => hooks.deregister())
     })
     afterEach(async () => {
       await client?.close()
@@ -64,10 +66,7 @@ for (const name of releasesSince('0.1.0-a511d902')) {
       await run(`undo --sign alice -o undone.upgrade ${fleet()}`)
       await assertWholeAt(3)
       const parents = '--parent shop1.upgrade --parent shop2.upgrade --parent undone.upgrade'
-      await run(
-        `pack --sign alice -o again.upgrade --root shop.root.json ${parents}`,
-        join(release.programs, 'shop/v4')
-      )
+      await run(`pack --sign alice -o again.upgrade --root shop.root.json ${parents}`, join(PROGRAMS, 'shop/v4'))
       await run(`inject again.upgrade ${fleet()}`)
       await assertWholeAt(4)
     })

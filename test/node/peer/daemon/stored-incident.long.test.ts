@@ -1,4 +1,5 @@
 /** SPEC J3, D7: this release continues with the turn, the halt, the acceptance and the history that an earlier release stored. */
+
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,7 +7,7 @@ import type { Client, Status } from '../../../../node/index.ts'
 import { TURN_FILES } from '../../../../node/peer/store/data-directory.ts'
 import { readBootIdentity } from '../../../../node/platform/hosts/turn-files.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import { JOURNAL_ENTRY, startJournal } from '../../../rigs/release-fixtures/journal.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { ask } from '../../platform/rehearsal/daemon/site.ts'
@@ -47,7 +48,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       )
 
     /**
-     * Starts the group, with `c` still on the earlier release. Without a sandbox no peer rehearses, so a finding can come only
+     * Starts the group, with `c` on the previous release. Without a sandbox no peer rehearses, so a finding can come only
      * from the store.
      * @param boot the boot in which `b` is taken to have asked for its turn
      */
@@ -83,7 +84,6 @@ for (const name of releasesSince('0.3.0-300431a7'))
       )
 
       const status = await run('status')
-      assertFields(status, stored.status, 'status')
       assert.deepEqual(member(status, 'a')!.rehearsals, member(stored.status, 'a')!.rehearsals)
       await run('wait 2', 3)
       assert.equal(await euros(), JOURNAL_ENTRY.euros)

@@ -3,11 +3,12 @@
  * release stored keep their meaning. The tests use only commands and requests, and continue each other. The host `b` stays offline
  * at first, so that `a` can know of it only from its own disk.
  */
+
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Kiosk, type KioskHost } from '../../../rigs/release-fixtures/kiosk.ts'
 import { UNSHARE } from '../../../rigs/release-fixtures/unit.ts'
@@ -35,7 +36,7 @@ for (const name of releasesSince('0.7.0-f8973a7f'))
       if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
       release = new FrozenRelease(name, {})
       stored = JSON.parse(read('answers.json'))
-      kiosk = new Kiosk({ ...release.present, directory: file('.') }, join(release.programs, 'kiosk'))
+      kiosk = new Kiosk({ ...release.present, directory: file('.') }, join(PROGRAMS, 'kiosk'))
       // A start with the mount would record it again.
       await kiosk.start('a', { isMounted: false })
     })
@@ -76,12 +77,11 @@ for (const name of releasesSince('0.7.0-f8973a7f'))
 
     it('L46, U40: reports the current and the superseded release as before', async () => {
       const { log } = await kiosk.status('a')
-      assertFields(log, stored.status.log, 'log')
       assert.equal(log[CURRENT - 1].release.stage, 'current')
       assert.partialDeepStrictEqual(log[SUPERSEDED - 1].release, { stage: 'superseded', supersededBy: CUSTOM })
     })
 
-    it('S58: the halt holds the host back, and reaches a new host of the earlier release', async () => {
+    it('S58: the halt holds the host back, and reaches a new host of the previous release', async () => {
       await kiosk.start('new', { release: release.old.release })
       for (const host of ['a', 'new'] as const) {
         await kiosk.untilEdition('Banner', 'first', host)

@@ -1,10 +1,11 @@
 /** SPEC J3, D7, D44: this release continues with the deleted files that an earlier release recorded. The tests continue each other. */
+
 import assert from 'node:assert/strict'
 import { readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Client } from '../../../../node/index.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import { findDatabase, LOSS_ENTRIES, startLossPeer } from '../../../rigs/release-fixtures/loss.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { ask } from '../../platform/rehearsal/daemon/site.ts'
@@ -36,7 +37,6 @@ for (const name of releasesSince('0.4.0-538c682e'))
       const { fleetProblems } = JSON.parse(readFileSync(file('answers.json'), 'utf8')).status
       const stored = fleetProblems.find(({ kind }: { kind: string }) => kind === 'deleted')
       const loss = await findLoss()
-      assertFields(loss, stored, 'problem')
       assert.equal(loss!.key, stored.key)
       assert.match((await run('rescue Journal')).error, /--use-copy/)
       assert.deepEqual(findDatabase(file('peer')), [])

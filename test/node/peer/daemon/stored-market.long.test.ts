@@ -3,10 +3,11 @@
  * their meaning. The tests use only commands and requests, and continue each other. Each host first runs alone, so that it can know
  * these facts only from its own disk.
  */
+
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { assertFields, FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
 import { MARKET_VERSIONS, Market, type MarketHost } from '../../../rigs/release-fixtures/market.ts'
 
 const { failedClass, proven, unproven, brokenRoute } = MARKET_VERSIONS
@@ -24,7 +25,7 @@ for (const name of releasesSince('0.8.0-4f8e6b3e'))
     before(async () => {
       release = new FrozenRelease(name, {})
       stored = JSON.parse(readFileSync(release.file('market/answers.json'), 'utf8')).status
-      market = new Market({ ...release.present, directory: release.file('market') }, join(release.programs, 'market'))
+      market = new Market({ ...release.present, directory: release.file('market') }, join(PROGRAMS, 'market'))
       await market.start('a')
     })
     after(async () => {
@@ -55,7 +56,6 @@ for (const name of releasesSince('0.8.0-4f8e6b3e'))
 
     it('L52: the versions stand as before', async () => {
       const { log } = await market.status('a')
-      assertFields(log, stored.log, 'log')
       // No release stores that a class is cleared, and the only host of Mailer, which would show it for version 1, is offline.
       const listStandings = (versions: any[]) => versions.slice(1).map(({ standing }) => standing)
       assert.deepEqual(listStandings(log), listStandings(stored.log))

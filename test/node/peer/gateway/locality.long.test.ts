@@ -1,4 +1,5 @@
 /** SPEC N29: which peer serves the calls of a gateway in each kind of outage, and which writes get a warning. */
+
 import assert from 'node:assert/strict'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,11 +11,11 @@ import { pauseObjects } from '../../../../node/platform/backups/paused-objects.t
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { FAR } from '../../../src/upgrade/fleet.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { planOf, runPython, writeClients } from '../../authoring/types/generated-clients.ts'
 import { type Ended, runUpstart } from '../../cli/run-upstart.ts'
-import { releasedModule } from '../../library/forms/packed-histories.ts'
 import { envelopeOf } from '../../library/forms/packed-versions.ts'
 
 const BOUND_MS = 120_000
@@ -24,7 +25,7 @@ const OPERATOR_SEED = new Uint8Array(32).fill(5)
 type Kind = 'separate' | 'interchangeable' | 'replicated'
 
 /** A class whose writes return the peer that took them. It does not finish starting while the test holds it with a file. */
-function classSource(name: string, kind: Kind, directory: string): string {
+function classSource(name: string, kind: Kind): string {
   const replicated = (text: string): string => (kind === 'replicated' ? text : '')
   return `import { existsSync, writeFileSync } from 'node:fs'
 ${replicated("import { Replicated } from 'upstart-peer/replicated'")}
@@ -35,7 +36,7 @@ export default class ${name} ${replicated('extends Replicated')} {
   ${kind === 'interchangeable' ? 'static interchangeable = true' : ''}
   constructor(context) { ${replicated('super(context);')} this.context = context }
   async start() {
-    const hold = ${JSON.stringify(join(directory, name))} + '-' + this.context.peer
+    const hold = this.context.directory.split('/objects/')[0] + '-${name}'
     if (existsSync(hold)) writeFileSync(hold + '.reached', '')
     while (existsSync(hold)) await new Promise((resolve) => setTimeout(resolve, 20))
     ${replicated('await super.start()')}
@@ -102,16 +103,14 @@ class Shop {
   }
 
   /** Ships the next version. `home` installs an upgrade only after an approval. */
-  async ship(classes: Record<string, Kind>, { pack = packWithRollback, more = '' } = {}): Promise<void> {
+  async ship(classes: Record<string, Kind>, { more = '' } = {}): Promise<void> {
     const { directory, keys } = this.fleet
     const version = this.#files.length + 1
     const schedule = "{ when: any(where({ early: 'yes' }), manual()), constraints: [] }"
     const fields = version === 1 ? '' : `past: 'subtype', schedule: ${schedule}, ${more}`
     const listed = Object.keys(classes).map((name) => `${name}: { object: './${name}.js', ${fields} }`)
     const source = await writeSources(join(directory, `v${version}`), {
-      ...Object.fromEntries(
-        Object.entries(classes).map(([name, kind]) => [`${name}.js`, classSource(name, kind, directory)])
-      ),
+      ...Object.fromEntries(Object.entries(classes).map(([name, kind]) => [`${name}.js`, classSource(name, kind)])),
       'future.js': `import { adapterOf } from 'upstart-peer'
 import Cart from './Cart.js'
 export default class Future extends adapterOf(Cart, { forwards: Object.keys(Cart.methods) }) {}`,
@@ -121,9 +120,21 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
     const files = [...this.#files]
     const out = `${source}.upgrade`
     const parents = await Promise.all(files.map(envelopeOf))
-    await pack({ source, fleet: keys.trust.fleet, parents, files, expiresMs: FAR, out, signers: keys.release })
-    this.#files.push(out)
-    await this.client.injectUpgrade(out)
+    await packWithRollback({
+      source,
+      fleet: keys.trust.fleet,
+      parents,
+      files,
+      expiresMs: FAR,
+      out,
+      signers: keys.release
+    })
+    await this.inject(out)
+  }
+
+  async inject(file: string): Promise<void> {
+    this.#files.push(file)
+    await this.client.injectUpgrade(file)
   }
 
   async undo(): Promise<void> {
@@ -131,8 +142,7 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
     const out = `${file.path}.undo`
     const signers = async () => this.fleet.keys.release
     assert.ok(await writeRollback({ upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers }))
-    this.#files.push(out)
-    await this.client.injectUpgrade(out)
+    await this.inject(out)
   }
 
   runs(name: string, version: number, count = 3): Promise<void> {
@@ -148,7 +158,7 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
 
   /** Keeps the next start of an object from finishing. Returns a function that ends the outage. */
   async hold(name: string, cause: () => Promise<unknown>): Promise<() => void> {
-    const file = join(this.fleet.directory, `${name}-${this.home.peer}`)
+    const file = join(this.fleet.directory, `${this.home.name}-${name}`)
     rmSync(`${file}.reached`, { force: true })
     writeFileSync(file, '')
     await cause()
@@ -350,8 +360,8 @@ describe('a gateway, with versions that release 0.3.0 packed', function () {
   const shop = new Shop()
   before(async () => {
     await shop.open()
-    const { pack } = await releasedModule(shop.fleet.directory, '0.3.0-300431a7', 'authoring/pack/pack.js')
-    await shop.ship({ Cart: 'separate', Pool: 'replicated' }, { pack })
+    // That release has packed a separate Cart and a replicated Pool from `classSource`.
+    await shop.inject(packedBy('0.3.0-300431a7', 'locality/v1.upgrade', shop.fleet.directory))
     await Promise.all([shop.runs('Cart', 1), shop.runs('Pool', 1)])
   })
 

@@ -1,4 +1,5 @@
 /** Tests requests that reach an adapter over a connection, with a real service behind the adapter (SPEC Y8, Y9). */
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
@@ -14,8 +15,9 @@ import { HttpSimulation } from '../../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../../node/library/program/http-request.ts'
 import { RequestService } from '../../../../node/peer/runtime/request-service.ts'
 import { CallError, type SimulationContext, type Value } from '../../../../src/index.ts'
-import { releases, releasesBefore, unpackRelease } from '../../../harness/frozen-release.ts'
+import { PREVIOUS, packedBy, releases } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
+import { previousModule } from '../../library/forms/packed-histories.ts'
 
 type Receive = (step: Step) => Promise<Value>
 type Simulation = new (context: SimulationContext) => { http: Receive }
@@ -220,13 +222,14 @@ describe('connections to simulation objects', () => {
   })
 
   for (const name of releases)
-    it(`J3 an adapter of release ${name} works together with current adapters${name === releases.at(-1) ? '' : ' @long'}`, async function () {
+    it(`J3 an adapter of release ${name} works together with current adapters${name === PREVIOUS ? ' @long' : ''}`, async function () {
       this.timeout(60_000)
       const directory = mkdtempSync(join(tmpdir(), 'release-'))
       closing.push(() => removeDirectory(directory))
-      unpackRelease(name, directory)
-      const folder = releasesBefore('0.2.0-b996f7db').includes(name) ? 'program' : 'library/program'
-      const old = await import(join(directory, 'package/dist/node', folder, 'http.js'))
+      const old =
+        name === PREVIOUS
+          ? await previousModule(directory, 'library/program/http.js')
+          : await import(packedBy(name, 'http-adapter.mjs', directory))
       class Old extends old.HttpSimulation {
         fetch(request: Request): Promise<Response> {
           return this['next'](request)

@@ -1,8 +1,11 @@
 /** SPEC J3, Z6: adoptions that an earlier release started. */
+
 import assert from 'node:assert/strict'
-import { chmodSync, existsSync } from 'node:fs'
-import { dirname } from 'node:path'
-import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
+import { chmodSync, existsSync, mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { PREVIOUS, releasesSince, unpackFromHistory } from '../../../harness/frozen-release.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 import { Host } from './host.ts'
 
 const CAN_SWITCH_USER = process.getuid?.() === 0 && existsSync('/usr/bin/setpriv')
@@ -11,36 +14,47 @@ const PEER_USER = 1234
 for (const name of releasesSince('0.1.0-a584021c'))
   describe(`J3: adoptions that release ${name} began (real peers)`, function () {
     this.timeout(240_000)
-    let release: FrozenRelease
+    let directory: string
     let host: Host | undefined
-    before(() => {
-      release = new FrozenRelease(name, {})
+    // A journal names the paths and processes of its host, so the release itself has to write it.
+    before(function () {
+      directory = mkdtempSync(join(tmpdir(), 'release-'))
+      if (!unpackFromHistory(name, directory)) this.skip() // lacks: the git history
       // Another user must be able to run the release too.
-      chmodSync(dirname(dirname(release.old.release)), 0o755)
+      chmodSync(directory, 0o755)
     })
     afterEach(async () => {
       await host?.end()
       host = undefined
     })
-    after(() => release.remove())
+    after(() => removeDirectory(directory))
 
     async function begin(users: [user?: number] = []): Promise<Host> {
-      host = await Host.begin('files', users, release.old.release)
+      host = await Host.begin('files', users, join(directory, 'package'))
       await host.writer.more()
       return host
     }
 
-    it('the current command returns and adopts data for a peer of that release, and the current peer returns that data', async () => {
+    it('the current peer returns the data that was adopted', async () => {
       const host = await begin()
-      assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
-      await host.check()
-      host.replaceCommand()
-      await host.checkReturn()
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       await host.check()
       await host.replaceRelease()
       await host.checkReturn()
     })
+
+    if (name === PREVIOUS)
+      it('the current command returns and adopts data for a peer of that release, and the current peer returns that data', async () => {
+        const host = await begin()
+        assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
+        await host.check()
+        host.replaceCommand()
+        await host.checkReturn()
+        assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
+        await host.check()
+        await host.replaceRelease()
+        await host.checkReturn()
+      })
 
     // Later releases keep root's journal where the peer's account cannot write, so no flags have to be repeated.
     const isExposed = name === '0.1.0-a584021c'

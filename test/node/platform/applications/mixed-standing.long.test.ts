@@ -1,21 +1,21 @@
-/** Fleets in which one peer runs an earlier release, and so judges versions by other rules (SPEC L52, U34, U35, U40). */
+/** The peers of this release and of the previous one agree on the standing of versions (SPEC L52, U34, U40). */
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { until } from '../../../harness/fleet.ts'
-import { FrozenRelease } from '../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
 
 const BOUND_MS = 300_000
-const SETTINGS = 'hosts: each\nrehearse: none\nschedule: immediately'
 
 let fleet: TillFleet
 
-/** Runs a fleet for the enclosing suite. The first of its two hosts runs the earlier release. */
-function useFleetWith(release: string): void {
+/** Runs a fleet for the enclosing suite. The first of its two hosts runs the previous release. */
+function useMixedFleet(): void {
   let earlier: FrozenRelease
   before(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease(release, {})
+    earlier = new FrozenRelease(PREVIOUS, {})
     const labels = ['till-1', 'till-2'].map((name) => ['--label', `till=${name}`])
     await fleet.start(labels, { UPSTART_TEST_SPEED: '5' }, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
   })
@@ -58,46 +58,10 @@ async function correctAndRollBack(asked: Till, good: number, settings: string): 
   await untilAllServe(good)
 }
 
-describe('the standing in a fleet with release 0.7.0, whose status reports none', function () {
-  this.timeout(900_000)
-  useFleetWith('0.7.0-f8973a7f')
-
-  /** The release fails on the other host, so the asked one is halted by the report of another release of upstart-peer. */
-  async function halt(asked: Till, version: number): Promise<void> {
-    await sign(asked, 'hold', asked.name)
-    fleet.commitFiles(version, { 'server.cjs': 'process.exit(1)' })
-    assert.notEqual((await fleet.signAt([asked], 'deploy')).code, 0)
-    const read = () => fleet.status([asked])
-    const hasFailed = async () =>
-      (await read()).peers.some(({ objects }) => objects['Till']!.failed.some((one) => one.version === version))
-    await until('the failure is known', hasFailed, BOUND_MS)
-    await fleet.signAt([asked], 'unhold', asked.name)
-    await until('the guard halts the host', async () => (await read()).objects['Till']!.why?.kind === 'guard', BOUND_MS)
-  }
-
-  it('U34: releases, halts, corrects and rolls back through a peer of either release', async () => {
-    const [old, present] = fleet.tills as [Till, Till]
-    for (const [asked, good] of [
-      [old, 1],
-      [present, 5]
-    ] as const) {
-      fleet.commit(good, SETTINGS)
-      assert.match(await sign(asked, 'deploy'), /upstart-peer 0\.7\.0 on till-1 \S+ lacks/)
-      await untilAllServe(good)
-
-      await halt(asked, good + 1)
-      assert.deepEqual(await listStandings(good + 1), [undefined, 'faulty'])
-
-      await correctAndRollBack(asked, good, SETTINGS)
-    }
-    for (const till of fleet.tills) assert.deepEqual([till.sales.length, await fleet.listLost(till)], [6, []])
-  })
-})
-
-describe('the standing in a fleet with release 0.8.0', function () {
+describe('the standing in a fleet with the previous release', function () {
   this.timeout(900_000)
   this.bail(true)
-  useFleetWith('0.8.0-4f8e6b3e')
+  useMixedFleet()
 
   const SALES = 15
   const withCanary = ({ name }: Till, soak: string): string =>
@@ -118,7 +82,7 @@ describe('the standing in a fleet with release 0.8.0', function () {
   }
 
   // The commands ask the host that is not the canary, so they depend on the reports of the other release.
-  for (const [at, release] of ['0.8.0', 'this release'].entries())
+  for (const [at, release] of ['the previous release', 'this release'].entries())
     it(`U34: releases, halts, corrects and rolls back with a canary of ${release}`, async () => {
       const canary = fleet.tills[at]!
       const asked = fleet.tills[1 - at]!

@@ -6,7 +6,6 @@ import { join, normalize, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { findProgram } from '../../../../node/base/os/processes.ts'
 import { until } from '../../../harness/fleet.ts'
-import { FrozenRelease } from '../../../harness/frozen-release.ts'
 import { ReleaseFleet } from '../../../harness/release-fleet.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
@@ -60,7 +59,6 @@ const run = Math.random()
 describe('an application that names its Node.js', function () {
   this.timeout(900_000)
   let fleet: ReleaseFleet
-  let earlier: FrozenRelease | undefined
   const environment = { ...process.env }
 
   beforeEach(async () => {
@@ -74,8 +72,6 @@ describe('an application that names its Node.js', function () {
       if (environment[name] === undefined) delete process.env[name]
       else process.env[name] = environment[name]
     await fleet?.close()
-    earlier?.remove()
-    earlier = undefined
   })
 
   async function run([command, ...args]: string[], isSuccess = true): Promise<string> {
@@ -138,23 +134,5 @@ describe('an application that names its Node.js', function () {
     assert.match(await deployPlain(other, false), /bin\/node reports v\d/)
     assert.match(await deployPlain('node: { version: 22, path: /usr/none/node }', false), /none\/node is missing/)
     assert.equal(await ask(), before)
-  })
-
-  it('U35: a peer of release 0.7.0 does not start such a release, and "deploy" refuses the next one', async () => {
-    await deployPlain(shipped)
-    earlier = new FrozenRelease('0.7.0-f8973a7f', {})
-    const old = await fleet.startHost('old', { program: join(earlier.old.release, 'node/bin/upstart-peer.js') })
-    let record: unknown
-    const hasRefused = async (): Promise<boolean> => {
-      const { objects = {} } = (await client.status()).peers.find(({ release }) => release?.startsWith('0.7.0')) ?? {}
-      record = objects
-      assert.equal(objects['Shop']?.version ?? 0, 0)
-      return /does not support node\b/.test(JSON.stringify(objects))
-    }
-    const client = await fleet.live.client(old.addresses)
-    await until('the earlier peer has refused the release', hasRefused, 60_000, () => [record, old.stderr.slice(-5)])
-    assert.match(await deployPlain(`${shipped}strict: true`, false), /"node" needs upstart-peer 0\.8\.0/)
-    await deployPlain('needs: { network: false }')
-    assert.match(await fleet.ask(old), /^0\.\d+$/)
   })
 })

@@ -6,7 +6,6 @@ import { fileURLToPath } from 'node:url'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { freePort } from '../../../harness/daemons.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
-import { FrozenRelease, releasesBefore } from '../../../harness/frozen-release.ts'
 
 const INDEX = fileURLToPath(new URL('../../../../src/index.ts', import.meta.url))
 
@@ -61,21 +60,4 @@ describe('a server before its commit (SPEC X1 to X3, X10; real peers)', function
     }
     await runs(4)
   })
-
-  for (const name of releasesBefore('0.2.0-b996f7db'))
-    it(`a peer of release ${name} waits, and asks for a newer release`, async () => {
-      const frozen = new FrozenRelease(name, {})
-      try {
-        const current = await fleet.embed('p0', null, { classes: [] })
-        const program = join(frozen.old.release, 'node/bin/upstart-peer.js')
-        await fleet.spawn('old', 'g0', current.addresses(), { program })
-        await (await fleet.client()).injectUpgrade(await release(1))
-        const record = () => current.status().peers.find(({ self }) => !self)?.objects['Toy']
-        await until('it waits', () => /"server".*newer/.test(record()?.reason ?? ''), 120_000, record)
-        assert.equal(record()?.version, 0)
-      } finally {
-        await fleet.processes.end()
-        frozen.remove()
-      }
-    })
 })

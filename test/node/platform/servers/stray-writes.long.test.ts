@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { FAR } from '../../../src/upgrade/fleet.ts'
-import { releasedModule } from '../../library/forms/packed-histories.ts'
+import { packedBy } from '../../../harness/frozen-release.ts'
 import { JournalHost } from './journal-host.ts'
 
 const { bwrap } = await trySandbox()
@@ -23,17 +22,8 @@ describe('servers that write outside of their directory (SPEC H9; real peers)', 
       command: 'mkdir -p /var/lib/journal && echo > /var/lib/journal/lines && echo up > /tmp/socket && exec sleep 3600',
       ready: 'test -e /tmp/socket'
     }
-    const upgrade = { version: 1, description: '', classes: { Journal: { server } } }
-    mkdirSync(host.at('v1'))
-    writeFileSync(
-      host.at('v1/upgrade.ts'),
-      `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${JSON.stringify(upgrade)})`
-    )
-    const { pack } = await releasedModule(fleet.directory, '0.2.0-b996f7db', 'authoring/pack/pack.js')
-    const out = host.at('1.upgrade')
-    const signers = fleet.keys.release.slice(0, 2)
-    await pack({ source: host.at('v1'), fleet: fleet.keys.trust.fleet, parents: [], expiresMs: FAR, out, signers })
-    await host.client.injectUpgrade(out)
+    // That release has packed this recipe.
+    await host.client.injectUpgrade(packedBy('0.2.0-b996f7db', 'stray-writes/v1.upgrade', fleet.directory))
     await host.runs(1)
 
     // The upgrade begins only if its hook sees the /tmp of the running server.

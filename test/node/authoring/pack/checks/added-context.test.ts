@@ -1,10 +1,11 @@
-/** Bundles include the parts of the context that peers of earlier releases lack. */
+/** Packed objects and adapters get the whole context, on this release and on the previous one. */
+
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { releases } from '../../../../harness/frozen-release.ts'
-import { releasedRuntimes } from '../../../library/forms/packed-histories.ts'
+import { PREVIOUS } from '../../../../harness/frozen-release.ts'
+import { previousRuntimes } from '../../../library/forms/packed-histories.ts'
 import { PackedNode } from '../../../library/forms/packed-node.ts'
 import { packVersions } from '../../../library/forms/packed-versions.ts'
 import { writeSources } from '../sets.ts'
@@ -24,7 +25,7 @@ const hall = (more = '') => `export default class Hall {
 }
 `
 
-describe('the context on peers of earlier releases', function () {
+describe('the context of packed code', function () {
   this.timeout(60_000)
   let directory: string
   let files: string[]
@@ -45,9 +46,9 @@ export default defineUpgrade({ version: ${version}, description: 'x', classes: {
   })
   after(() => rm(directory, { recursive: true }))
 
-  for (const release of [...releases, undefined]) {
+  for (const release of [PREVIOUS, undefined]) {
     it(`objects and adapters can use typed calls and metrics on release ${release ?? 'current'}`, async () => {
-      const runtimes = release === undefined ? undefined : await releasedRuntimes(directory, release)
+      const runtimes = release === undefined ? undefined : await previousRuntimes(directory)
       const node = await PackedNode.start(join(directory, `node-${release}`), 'Hall', files, runtimes)
       for (const version of [1, 2]) {
         await node.call(1, 'sell', 'A1')

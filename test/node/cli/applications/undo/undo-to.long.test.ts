@@ -1,8 +1,9 @@
-/** Returns to earlier releases on real peers, one of which runs upstart-peer 0.9.0 (SPEC U41, U42, B13). */
+/** Returns to earlier releases on real peers, one of which runs the previous upstart-peer (SPEC U41, U42, B13). */
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { until } from '../../../../harness/fleet.ts'
-import { FrozenRelease } from '../../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
 import { type Host, ReleaseFleet, SERVICE, serverText } from '../../../../harness/release-fleet.ts'
 import { Repository } from '../../../../harness/repository.ts'
 
@@ -13,7 +14,7 @@ describe('undo --to', function () {
   let fleet: ReleaseFleet
   let frozen: FrozenRelease
   before(() => {
-    frozen = new FrozenRelease('0.9.0-1ddd5fb0', {})
+    frozen = new FrozenRelease(PREVIOUS, {})
   })
   after(() => frozen.remove())
   beforeEach(async () => {

@@ -1,11 +1,12 @@
 /**
- * Bad releases in a row on two real hosts, next to a peer of release 0.9.0 that finally becomes a host too (SPEC S69, S70, L50). Each
+ * Bad releases in a row on two real hosts, next to a peer of the previous release that finally becomes a host too (SPEC S69, S70, L50). Each
  * test depends on those before it.
  */
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { NO_SANDBOX, until } from '../../../../harness/fleet.ts'
-import { FrozenRelease } from '../../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../../harness/till-fleet.ts'
 
 const BOUND_MS = 300_000
@@ -32,7 +33,7 @@ describe('the first host of a release on real peers', function () {
 
   before(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease('0.9.0-1ddd5fb0', {})
+    earlier = new FrozenRelease(PREVIOUS, {})
     const flags = ['office', 'till', 'till'].map((role) => [...NO_SANDBOX, '--label', `role=${role}`])
     await fleet.start(flags, { UPSTART_TEST_SPEED: '5' }, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
     office = fleet.tills[0]!
@@ -116,18 +117,13 @@ describe('the first host of a release on real peers', function () {
     )
   })
 
-  it('S69: the peer of release 0.9.0 has stored all of those releases, and gets one without named hosts', async () => {
+  it('S69: the peer of the previous upstart-peer has stored all of those releases, and follows once it is a host', async () => {
     fleet.commit(10, BAD)
     await sign('fails', 'deploy')
     const { log, objects } = await fleet.status([office])
     assert.deepEqual([log.length, objects['Till']?.version ?? 0], [(await readStatus()).head.version, 0])
     fleet.commit(11, `hosts: each\n${CANARY}`)
-    assert.match(
-      await sign('fails', 'deploy', '--canary', sound.name),
-      /needs upstart-peer 0\.10\.0 or newer on till-1/
-    )
-    assert.match(await sign('succeeds', 'deploy'), /upstart-peer 0\.9\.0 on till-1 \S+ lacks .*already broken/)
+    await sign('succeeds', 'deploy')
     for (const till of fleet.tills) await fleet.untilServes(till, 11)
-    assert.equal((await readStatus()).log.at(-1)!.firstHosts, undefined)
   })
 })

@@ -1,9 +1,8 @@
-/** Hosts that return, or are downgraded, after older code is gone (SPEC L26, B1, B2, B10). In each suite, a test depends on those before it. */
+/** Hosts that return after older code is gone (SPEC L26, B1, B2). In each suite, a test depends on those before it. */
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { until } from '../../../../harness/fleet.ts'
-import { FrozenRelease } from '../../../../harness/frozen-release.ts'
 import { type Host, ReleaseFleet, SERVICE, serverText } from '../../../../harness/release-fleet.ts'
 
 const MISSED = 20
@@ -36,15 +35,9 @@ export default defineUpgrade({
 
 describe('old code that is gone', function () {
   this.timeout(1_200_000)
-  let frozen: FrozenRelease
   let fleet: ReleaseFleet
   let late: Host
   let version: number
-
-  before(() => {
-    frozen = new FrozenRelease('0.4.0-538c682e', {})
-  })
-  after(() => frozen.remove())
 
   function useNewFleet(): void {
     before(async () => {
@@ -97,10 +90,9 @@ describe('old code that is gone', function () {
     return (await find())!.remedy!.flatMap(({ steps }) => (steps[0]!.command ? [steps[0]!.command.argv.slice(1)] : []))
   }
 
-  async function restartLate(release: 'current' | '0.4.0'): Promise<void> {
+  async function restartLate(): Promise<void> {
     await fleet.stop(late)
-    const program = join(frozen.old.release, 'node/bin/upstart-peer.js')
-    late = await fleet.startHost('late', release === 'current' ? {} : { program })
+    late = await fleet.startHost('late')
   }
 
   describe('of a service file', () => {
@@ -118,19 +110,9 @@ describe('old code that is gone', function () {
       await release()
       const missed = Array.from({ length: MISSED }, (_, at) => at + 2)
       await untilDeleted(fleet.first, missed)
-      await restartLate('current')
+      await restartLate()
       await fleet.untilServes(late, version)
       assert.equal(await fleet.ask(late), `${version}:1,${version}`)
-    })
-
-    it('B10: a peer that is downgraded to 0.4.0 keeps serving, and catches up after its update', async () => {
-      await restartLate('0.4.0')
-      await fleet.untilServes(late, version)
-      await deployNumbered()
-      assert.deepEqual(await awaitRemedy('old-code'), [['host', 'update']])
-      await fleet.untilServes(late, version - 1)
-      await restartLate('current')
-      await fleet.untilServes(late, version)
     })
   })
 
@@ -155,23 +137,12 @@ describe('old code that is gone', function () {
       await untilDeleted(fleet.first, [2])
       // The bundle has to stay until the late host has fetched it.
       await restartFirst('10m')
-      await restartLate('current')
+      await restartLate()
       const [inject] = await awaitRemedy('lost-bundle')
       assert.deepEqual(inject, ['inject', 'v2.upgrade'])
       await fleet.upstart(inject!, fleet.path('numbered'))
       await fleet.untilServes(late, 3)
       assert.equal(await fleet.ask(late), '3:written')
-    })
-
-    it('B10: a peer that is downgraded to 0.4.0 upgrades once the deleted bundle is sent again', async () => {
-      await restartFirst('1s')
-      for (const host of [fleet.first, late]) await untilDeleted(host, [2])
-      await restartLate('0.4.0')
-      await deployNumbered()
-      const [, inject] = await awaitRemedy('old-code')
-      assert.deepEqual(inject, ['inject', 'v2.upgrade'])
-      await fleet.upstart(inject!, fleet.path('numbered'))
-      await fleet.untilServes(late, 4)
     })
   })
 

@@ -1,4 +1,5 @@
 /** SPEC J3, D7, C65: this release continues with the failed patch that an earlier release recorded. */
+
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { cpSync, existsSync, readFileSync } from 'node:fs'
@@ -6,7 +7,7 @@ import { join } from 'node:path'
 import { PatchFiles } from '../../../../../node/platform/hosts/patching/patch-files.ts'
 import * as steps from '../../../../../node/platform/hosts/patching/patch-steps.ts'
 import { Daemons } from '../../../../harness/daemons.ts'
-import { assertFields, FrozenRelease, releasesSince } from '../../../../harness/frozen-release.ts'
+import { FrozenRelease, releasesSince } from '../../../../harness/frozen-release.ts'
 import { PATCH_FILES, patchWith, startPatchedPeer } from '../../../../rigs/release-fixtures/patch.ts'
 import { until, upstart } from '../../../../rigs/release-fixtures/programs.ts'
 import { UNSHARE } from '../../../../rigs/release-fixtures/unit.ts'
@@ -34,7 +35,6 @@ for (const name of releasesSince('0.5.0-ed1b6303'))
       const status = await upstart(place, 'status')
       assert.ok(stored.peers[0].patch.patchedAt > 0)
       assert.partialDeepStrictEqual(status.peers[0].patch, stored.peers[0].patch)
-      assertFields(findFailure(status), findFailure(stored), 'problem')
       assert.equal(findFailure(status).key, findFailure(stored).key)
 
       // This host has version 1, so only the stored record can say that the failed patch began at version 2.

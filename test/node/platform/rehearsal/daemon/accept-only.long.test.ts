@@ -1,4 +1,4 @@
-/** SPEC L23, L24 on real peers, one of which runs release 0.3.0. The tests follow one roll-out, so each depends on those before it. */
+/** SPEC L23, L24 on real peers, one of which runs the previous release. The tests follow one roll-out, so each depends on those before it. */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
@@ -8,7 +8,7 @@ import { listHalting, listOpenFindings } from '../../../../../node/peer/status/r
 import { unlessCode } from '../../../../../src/error-codes.ts'
 import { until } from '../../../../harness/fleet.ts'
 import { freePort } from '../../../../harness/free-port.ts'
-import { FrozenRelease } from '../../../../harness/frozen-release.ts'
+import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
 import { ask, BOUND_MS, Site } from './site.ts'
 
 const readProcess = (path: string): string =>
@@ -22,7 +22,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
   before(async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     Object.assign(process.env, { UPSTART_SETTLE: '2s' })
-    release = new FrozenRelease('0.3.0-300431a7', {})
+    release = new FrozenRelease(PREVIOUS, {})
     site = await Site.create()
     await site.copyJournal()
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'floor(cents) * 100')
@@ -100,34 +100,15 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     assert.match(await site.upstart('history'), /upgrade 2 are accepted \(only Journal:response:/)
   })
 
-  it('is ignored by release 0.3.0, which still rehearses and halts', async () => {
+  it('takes the acceptance from a file, also at a peer of the previous release', async () => {
     await site.upstart((await listCommands())[0]!.replace('--wait', '--out acceptance.json'))
-    const atOld = `--peer ${site.fleet.daemons[1]!.addresses[0]}`
-    for (const command of ['inject acceptance.json', 'accept 2 --only Journal:lost:any'])
-      assert.match(await site.upstart(`${command} ${atOld}`, 2), /old \S+ runs an earlier release/)
-    await site.upstart('inject acceptance.json')
+    await site.upstart(`inject acceptance.json --peer ${site.fleet.daemons[1]!.addresses[0]}`)
     await site.until('a runs version 2', ({ objects }) => objects['Journal']!.version === 2)
-    const old = await site.fleet.client(site.fleet.daemons[1]!.addresses)
     await site.upstart('unhold old')
-    await site.until('the old peer halts', (status) => listHalting(status, 2)[0]?.peer.name === 'old')
-    const { alarms, peers } = await old.status()
-    assert.deepEqual(
-      alarms.map(({ name }) => name),
-      ['UpgradeFailed']
-    )
-    assert.deepEqual(
-      peers.map(({ rehearsals }) => rehearsals!['Journal']!.scope),
-      ['all', 'all']
-    )
-    assert.deepEqual(
-      await listCommands(),
-      [],
-      'the plain command would accept the loss together with the other findings'
-    )
-    assert.match(await site.upstart('accept 2 --wait --settle 1m'), /runs on 2 of 2 peers/)
+    assert.match(await site.upstart('wait 2'), /runs on 2 of 2 peers/)
   })
 
-  it('reaches a late peer, whose data directory release 0.3.0 can still open', async () => {
+  it('reaches a late peer, whose data directory the previous release can still open', async () => {
     await site.upstart('pause')
     const late = await site.start('late')
     const client = await site.fleet.client(late.addresses)

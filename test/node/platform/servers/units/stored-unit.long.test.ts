@@ -1,10 +1,11 @@
 /** SPEC J3, X34: this release's peer and agent continue with the files that an earlier release wrote for a managed unit. */
+
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Daemons } from '../../../../harness/daemons.ts'
-import { FrozenRelease, releasesSince } from '../../../../harness/frozen-release.ts'
+import { FrozenRelease, PROGRAMS, releasesSince } from '../../../../harness/frozen-release.ts'
 import { listenAsAgent, startUnitPeer, UNSHARE } from '../../../../rigs/release-fixtures/unit.ts'
 import { inProcess } from '../../../cli/in-process.ts'
 import { FakeHost, UNIT } from '../root-agent/fake-host.ts'
@@ -49,7 +50,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
 
       await run('fetch', '3', '-o', 'v3.upgrade')
       const parents = [1, 2, 3].flatMap((version) => ['--parent', `v${version}.upgrade`])
-      await run('pack', join(release.programs, 'unit/v4'), '--sign', 'me', ...parents)
+      await run('pack', join(PROGRAMS, 'unit/v4'), '--sign', 'me', ...parents)
       await run('inject', 'v4.upgrade')
       await serves('4')
       await run('undo', '--sign', 'me')
