@@ -7,6 +7,7 @@ import { hash } from 'node:crypto'
 import { canonicalize } from '@tufjs/canonical-json'
 import type { z } from 'zod'
 import { PlacedRefusal } from './errors.ts'
+import type { UnknownFields } from './unknown-fields.ts'
 
 /** A verified document that is sent in annexes. */
 export interface AnnexDocument<Body> {
@@ -17,6 +18,7 @@ export interface AnnexDocument<Body> {
   readonly text: string
   /** Whether only an earlier root accepts its signatures, and no root vouches for it. */
   readonly isLapsed: boolean
+  readonly unknown?: UnknownFields | undefined
 }
 
 /** Returns the SHA-256 hash as a hex string. */
@@ -29,6 +31,14 @@ function sorted(value: unknown): unknown {
   if (value === null || typeof value !== 'object') return value
   const keys = Object.keys(value).sort()
   return Object.fromEntries(keys.map((key) => [key, sorted((value as Record<string, unknown>)[key])]))
+}
+
+/** Whether a value is nested at most `depth` levels deep, and has no fractions, which canonical JSON does not allow. */
+export function isPlain(value: unknown, depth: number): boolean {
+  if (value === null || typeof value === 'string' || typeof value === 'boolean') return true
+  if (typeof value === 'number') return Number.isSafeInteger(value)
+  if (depth === 0 || typeof value !== 'object') return false
+  return Object.values(value).every((one) => isPlain(one, depth - 1))
 }
 
 /** Matches an escape sequence that canonical JSON does not use. Canonical JSON escapes only quotes and backslashes. */

@@ -1,6 +1,7 @@
 /** Validation of the messages that other peers and clients send. */
 import { z } from 'zod'
 import { Refusal } from './errors.ts'
+import { checkRequired, readKnownFields } from './unknown-fields.ts'
 
 export const bytesSchema = (max: number) =>
   z.custom<Uint8Array>(
@@ -8,9 +9,13 @@ export const bytesSchema = (max: number) =>
     `expected a byte array of at most ${max} bytes`
   )
 
-/** Validates a value against a schema. @throws Refusal `Malformed`, with a message that includes `what` and the first invalid field */
+/**
+ * Validates a message against a schema, and skips the fields that only a later release knows (SPEC U5).
+ * @throws Refusal `Malformed`, with a message that includes `what` and the first invalid field, or `PeerTooOld`
+ */
 export function validated<T>(schema: z.ZodType<T>, value: unknown, what: string, fix?: string): T {
-  const parsed = schema.safeParse(value)
+  const { result: parsed, unknown } = readKnownFields(schema, value)
+  if (unknown !== undefined) checkRequired(`this ${what}`, unknown)
   if (parsed.success) return parsed.data
   const [issue] = parsed.error.issues
   throw new Refusal('Malformed', `malformed ${what}: ${issue?.path.join('.')}: ${issue?.message}`, { fix })

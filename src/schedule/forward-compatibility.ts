@@ -4,6 +4,7 @@
  * upgrade logs. The unrecognized kind is read as `unknown`, and the peer does not upgrade.
  */
 import { z } from 'zod'
+import { isPlain } from '../canonical-json.ts'
 import { listCustomModules } from './custom-condition.ts'
 import {
   type Condition,
@@ -63,17 +64,11 @@ function findUnknown(value: unknown, error: z.ZodError): Unknown | undefined {
   return { kind: 'unknown', strategy, because }
 }
 
-function isPlain(value: unknown, depth: number): boolean {
-  if (value === null || typeof value === 'string' || typeof value === 'boolean') return true
-  if (typeof value === 'number') return Number.isSafeInteger(value)
-  if (depth === 0 || typeof value !== 'object') return false
-  return Object.values(value).every((one) => isPlain(one, depth - 1))
-}
-
 /** Describes the first part of a schedule that this release does not know, with the fix. Returns undefined if it knows all parts. */
 export function describeUnknown(parts: readonly (Condition | Constraint | undefined)[]): string | undefined {
   const found = parts.find((one): one is Unknown => one?.kind === 'unknown')
   if (found === undefined) return undefined
+  if (found.problem !== undefined) return `${found.problem}; install a newer release`
   if (found.features !== undefined)
     return `this release of upstart-peer does not support ${found.features.join(', ')}, which the version needs; install a newer release`
   const form = found.because === '' ? '' : `, or not in this form (${found.because})`

@@ -1,5 +1,5 @@
 /**
- * The markers, which state facts about a version in the list of its constraints (SPEC S57). Manifests cannot gain fields, and that
+ * The markers, which state facts about a version in the list of its constraints (SPEC S57). Manifests have no fields for them, and that
  * list is the one place where a peer tolerates what it does not know: it stores the entry, and waits instead of installing it.
  * Markers are never evaluated. `src/upgrade/version-facts.ts` decodes them. Other code touches them only to sign or to display them.
  *

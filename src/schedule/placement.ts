@@ -1,5 +1,5 @@
 /**
- * Stores the `hosts` of a class in its signed schedule (SPEC S66). A manifest cannot gain fields, so a placement is a `where` in a
+ * Stores the `hosts` of a class in its signed schedule (SPEC S66). A manifest has no field for them, so a placement is a `where` in a
  * group of its own, ahead of the author's condition. Peers of every release obey it as they obey any `where`. The group tells it apart
  * from a `where` that limits only one version to some hosts, which later versions must not inherit.
  */

@@ -30,6 +30,8 @@ export type Unknown = {
   because: string
   /** If the kind is the marker `requires`, the features that this release lacks. */
   features?: string[]
+  /** If the entry requires a field that this release lacks, the sentence that says so (SPEC U5). */
+  problem?: string
 }
 
 /** A constraint that a peer evaluates (`constraints.ts`). */

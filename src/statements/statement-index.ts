@@ -15,6 +15,8 @@ export type StatementOf<W extends StatementKind> = Statement & { readonly body: 
 
 const NONE: readonly never[] = []
 
+const isUnreadable = ({ unknown }: Statement): boolean => unknown !== undefined && unknown.required.length > 0
+
 /**
  * Returns the key under which a statement is indexed. All pauses share one key, because a pause without a target applies to
  * every upgrade.
@@ -88,6 +90,8 @@ const identityOf = ({ keys, body }: Statement): string => `${keys.join()}/${body
 export class StatementIndex {
   /** The statements in order of arrival. A statement's number is its position in this list. */
   readonly all: Statement[] = []
+  /** The statements that require a field which this release does not know. */
+  readonly unreadable: Statement[] = []
   /** A 53-bit hash of each statement, from which the digest of a set is computed. */
   readonly hashes53: number[] = []
   readonly #restored = new WeakMap<object, Held>()
@@ -148,6 +152,11 @@ export class StatementIndex {
     const number = this.all.push(statement) - 1
     this.hashes53.push(this.#hash53(statement.hash))
     this.#numbers.set(statement.hash, number)
+    // No query finds a statement that this release must not obey, but it is still stored and forwarded (SPEC U5).
+    if (isUnreadable(statement)) {
+      this.unreadable.push(statement)
+      return number
+    }
     const { body } = statement
     const subjects = this.#about.get(body.what) ?? new Map<string, readonly Statement[]>()
     this.#about.set(body.what, subjects)

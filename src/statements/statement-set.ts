@@ -33,6 +33,10 @@ export class StatementSet {
   all(): Iterable<Statement> {
     return this.#onlyHeld(this.#known.all)
   }
+  /** The statements that this peer forwards without obeying them, because they require a field of a later release (SPEC U5). */
+  get unreadable(): readonly Statement[] {
+    return this.#onlyHeld(this.#known.unreadable)
+  }
   /** When the newest statement was signed, in Unix milliseconds by the signer's clock, or 0 if that is unknown. */
   get signedAt(): number {
     return this.#held.signedAt

@@ -2,7 +2,7 @@
  * The schema of statements, which are signed operator commands such as pause, approve, abort and the roster of a group (SPEC T7
  * to T9). Statements form a set rather than a chain, so operators on two sides of a network partition cannot create a fork.
  *
- * No kind of statement can be added, because earlier releases treat an unknown kind as a forgery. A new command is a *directive*,
+ * A statement can gain fields (SPEC U5), but no kind can be added, because its kind decides who may sign it. A new command is a *directive*,
  * which a peer verifies, stores and relays even if it does not know the kind (SPEC T18).
  */
 
@@ -11,6 +11,7 @@ import { type AnnexDocument, sha256 } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
 import { startIdSchema } from '../schedule/markers.ts'
+import type { UnknownFields } from '../unknown-fields.ts'
 import { type RestoreOrder, restoreOrderSchema } from '../upgrade/application/restore.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
@@ -118,6 +119,7 @@ export interface Statement {
   /** The expiry time, in Unix milliseconds. It only has an effect on pauses. */
   readonly expires: number
   readonly bytes: Uint8Array
+  readonly unknown?: UnknownFields | undefined
 }
 
 export { appliesTo, type PauseSubject } from './pause-scope.ts'

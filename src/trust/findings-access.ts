@@ -4,6 +4,7 @@
  */
 import { sha256 } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
+import { checkRequired } from '../unknown-fields.ts'
 import type { Signer } from './keys.ts'
 import { checkThreshold, parseRoot } from './root.ts'
 import { parseStatement, signStatement } from './signed-metadata.ts'
@@ -31,7 +32,8 @@ export function signFindingsAccess(
  * @throws Refusal unless its operator keys have signed the proof for this connection
  */
 export function checkFindingsAccess(root: Uint8Array, access: FindingsAccess, proof: Uint8Array): void {
-  const { content, metadata } = parseStatement(proof)
+  const { content, metadata, unknown } = parseStatement(proof)
+  checkRequired('the request for the findings', unknown)
   if (content.what !== 'approve' || content.target !== targetOf(access))
     throw new Refusal('WrongSignature', 'the request for the findings was signed for another connection', {
       fix: 'run this command again'

@@ -6,14 +6,16 @@
  * thresholds of both itself and its parent.
  */
 
-import { Metadata, MetadataKind, type Root } from '@tufjs/models'
+import { type Metadata, MetadataKind, type Root } from '@tufjs/models'
 import { z } from 'zod'
 import { memoize } from '../caches.ts'
-import { canonicalHash, decode, encode, parseAs } from '../canonical-json.ts'
+import { canonicalHash, encode } from '../canonical-json.ts'
 import { PlacedRefusal, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { advise, option, step, upstart } from '../remedy.ts'
+import { checkRequired, type UnknownFields } from '../unknown-fields.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from './keys.ts'
+import { readMetadata } from './metadata-reader.ts'
 import {
   byKeyId,
   expiresSchema,
@@ -124,6 +126,7 @@ export interface ParsedRoot {
   /** The link to the parent root. The first root has none. */
   readonly rotation: Rotation | undefined
   readonly bytes: Uint8Array
+  readonly unknown?: UnknownFields | undefined
 }
 
 export type Verifiable = Metadata<any>
@@ -135,20 +138,21 @@ export function isRoot(bytes: Uint8Array): boolean {
 
 /** Validates the structure and encoding of a root, but not its signatures. */
 export function parseRoot(bytes: Uint8Array): ParsedRoot {
-  const document = parseAs(rootSchema, decode(bytes, MAX_ROOT_BYTES, 'root.json'), 'root.json')
-  const { signed } = document
-  const signatures = document.signatures.toSorted(byKeyId)
+  const format = { kind: MetadataKind.Root, schema: rootSchema, maxBytes: MAX_ROOT_BYTES, what: 'root.json' } as const
+  const { known, signed, metadata, unknown } = readMetadata(format, bytes)
+  const signatures = known.signatures.toSorted(byKeyId)
   const hash = canonicalHash(signed)
-  const rotation = signed[ROTATION_FIELD]
+  const rotation = known.signed[ROTATION_FIELD]
   return {
     fleet: rotation?.fleet ?? hash,
-    version: signed.version,
+    version: known.signed.version,
     hash,
-    metadata: Metadata.fromJSON(MetadataKind.Root, { signatures, signed } as any),
+    metadata,
     expires: Date.parse(signed.expires),
     isPrivate: signed[OPEN_FIELD] !== true,
     rotation,
-    bytes: encode({ signatures, signed })
+    bytes: encode({ signatures, signed }),
+    ...(unknown && { unknown })
   }
 }
 
@@ -299,6 +303,8 @@ export interface RootInit {
 /** Creates a root and signs it with `signers`. More signatures can be added later to reach the threshold. */
 export function signRoot(init: RootInit, signers: readonly Signer[]): Uint8Array {
   const { roles, after } = init
+  // The next root would silently lack the field.
+  checkRequired('the previous root', after?.root.unknown)
   const keys = Object.fromEntries(
     Object.values(roles).flatMap((role) => role.keys.map((key) => [keyIdOf(key), key] as const))
   )

@@ -3,13 +3,12 @@
  * sufficient is decided in `trust.ts`.
  *
  * Each document is TUF `targets` metadata with an empty target list and one custom field, so any TUF tool can display and
- * verify it. Unknown fields are rejected, so that a peer understands everything that it accepts as signed. The exception is a
- * directive of a kind that only a later release knows, which a peer passes on without obeying it.
+ * verify it. A peer keeps and forwards the fields and the directives that only a later release knows, but this release never signs them.
  */
-import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
+import { type Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
 import { getOrInsert } from '../caches.ts'
-import { checkSize, decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
+import { checkSize, decode, encode, explain, hashedText, sha256, signedText } from '../canonical-json.ts'
 import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import {
@@ -22,10 +21,19 @@ import {
   type StatementBody,
   statementBodySchema
 } from '../statements/statement.ts'
+import {
+  checkRequired,
+  describeRequired,
+  formatFields,
+  readKnownFields,
+  type UnknownFields,
+  UPDATE_RELEASE
+} from '../unknown-fields.ts'
 import { MAX_ENTRY_BYTES, type Manifest, manifestSchema } from '../upgrade/manifest.ts'
 import { type AcceptanceBody, acceptanceBodySchema, MAX_ACCEPTANCE_BYTES } from '../upgrade/peer-rehearsal.ts'
 import { checkKnownKinds } from '../upgrade/schedule-checks.ts'
 import type { Signer } from './keys.ts'
+import { type ReadMetadata, readMetadata, type SignedShape } from './metadata-reader.ts'
 import { MAX_TICKET_BYTES, type TicketBody, ticketBodySchema } from './ticket.ts'
 
 export const SPECIFICATION = '1.0.31'
@@ -114,20 +122,29 @@ export interface Envelope<Content> {
   readonly keys: readonly string[]
   /** The canonical encoding of the content and its signatures. */
   readonly bytes: Uint8Array
+  /** The fields that `hash` and `bytes` include, but `content` does not. */
+  readonly unknown?: UnknownFields | undefined
 }
 
-interface Shape {
-  signatures: { keyid: string; sig: string }[]
-  signed: { expires: string; [field: string]: unknown }
-}
+const read = <Known extends SignedShape>(
+  schema: z.ZodType<Known>,
+  bytes: Uint8Array,
+  maxBytes: number,
+  what: string
+): ReadMetadata<Known> => readMetadata({ kind: MetadataKind.Targets, schema, maxBytes, what }, bytes)
 
-function envelope<Content>(shape: Shape, content: Content, limit: number, what: string): Envelope<Content> {
-  const { signed } = shape
+function envelope<Content>(
+  document: ReadMetadata<SignedShape>,
+  content: Content,
+  limit: number,
+  what: string
+): Envelope<Content> {
+  const { known, signed, metadata, unknown } = document
   const text = hashedText(signed)
   // All lone surrogates encode to the same UTF-8 bytes, so two different documents could get the same hash.
   if (!text.isWellFormed())
     throw new PlacedRefusal('Malformed', what, 'it contains a string that is not well-formed Unicode')
-  const signatures = shape.signatures.toSorted(byKeyId)
+  const signatures = known.signatures.toSorted(byKeyId)
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {
     throw new PlacedRefusal('Oversize', what, `it has ${bytes.byteLength} bytes, but the limit is ${limit}`, {
@@ -136,11 +153,12 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   }
   return {
     content,
-    metadata: Metadata.fromJSON(MetadataKind.Targets, { signatures, signed } as any),
+    metadata,
     hash: sha256(text),
     expires: Date.parse(signed.expires),
     keys: signatures.map((one) => one.keyid),
-    bytes
+    bytes,
+    ...(unknown && { unknown })
   }
 }
 
@@ -149,15 +167,26 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
  * release knows.
  */
 export function parseEntry(bytes: Uint8Array): Envelope<Manifest> {
-  const value = decode(bytes, MAX_ENTRY_BYTES, 'entry')
-  const document = parseAs(entrySchema, value, 'entry')
-  // The hash must cover the value exactly as it was signed, including any parts of schedules that this release does not know.
-  return envelope(value as Shape, document.signed[UPGRADE_FIELD], MAX_ENTRY_BYTES, 'entry')
+  const document = read(entrySchema, bytes, MAX_ENTRY_BYTES, 'entry')
+  const manifest = document.known.signed[UPGRADE_FIELD]
+  const problem = describeRequired(`version ${manifest.version}`, document.unknown)
+  return envelope(document, problem === undefined ? manifest : postpone(manifest, problem), MAX_ENTRY_BYTES, 'entry')
+}
+
+/** Keeps a peer from installing a version that it cannot read in full, and from running that version's future adapters (SPEC U5). */
+function postpone(manifest: Manifest, problem: string): Manifest {
+  const unknown = { kind: 'unknown', strategy: 'required', because: '', problem } as const
+  const classes = manifest.classes.map(({ schedule, ...one }) => ({
+    ...one,
+    future: null,
+    schedule: { ...schedule, constraints: [...schedule.constraints, unknown] }
+  }))
+  return { ...manifest, classes }
 }
 
 /** An entry from a peer's own store. Nothing in it has been validated, except for the form of its signatures. */
 export interface StoredEntry {
-  readonly signatures: Shape['signatures']
+  readonly signatures: SignedShape['signatures']
   /** The bytes of the signed part. For nearly every entry, these are exactly the bytes that were signed and hashed. */
   readonly message: Uint8Array
   readonly signed: { expires: string; [UPGRADE_FIELD]?: Manifest }
@@ -179,45 +208,53 @@ export function splitStoredEntry(bytes: Uint8Array): StoredEntry | undefined {
  * the classes are parsed again, because another release may have stored schedules that this release does not know, and the
  * bundle, because its description is written to disk with the keys in the order of the schema.
  * @param parsed the classes that have been parsed so far, as JSON. Most releases of a service have the same classes.
+ * @returns undefined if the manifest has a field that this release does not know. `parseEntry` reads such an entry.
  */
-export function readStoredManifest(manifest: Manifest, parsed: Map<string, string>): Manifest {
-  const parse = (): string => JSON.stringify(parseAs(manifestSchema.shape.classes, manifest.classes, 'entry'))
-  const bundle = parseAs(manifestSchema.shape.bundle, manifest.bundle, 'entry')
-  return { ...manifest, bundle, classes: JSON.parse(getOrInsert(parsed, JSON.stringify(manifest.classes), parse)) }
+export function readStoredManifest(manifest: Manifest, parsed: Map<string, string | undefined>): Manifest | undefined {
+  const { shape } = manifestSchema
+  if (Object.keys(manifest).some((name) => !Object.hasOwn(shape, name))) return undefined
+  const parse = (): string | undefined => JSON.stringify(shape.classes.safeParse(manifest.classes).data)
+  const bundle = shape.bundle.safeParse(manifest.bundle).data
+  const classes = getOrInsert(parsed, JSON.stringify(manifest.classes), parse)
+  if (bundle === undefined || classes === undefined) return undefined
+  return { ...manifest, bundle, classes: JSON.parse(classes) }
 }
 
 /** Validates the structure and encoding of a statement, but not its signatures. */
 export function parseStatement(bytes: Uint8Array): Envelope<StatementBody> {
-  const document = parseAs(statementSchema, decode(bytes, MAX_STATEMENT_BYTES, 'statement'), 'statement')
-  return envelope(document, document.signed[STATEMENT_FIELD], MAX_STATEMENT_BYTES, 'statement')
+  const document = read(statementSchema, bytes, MAX_STATEMENT_BYTES, 'statement')
+  return envelope(document, document.known.signed[STATEMENT_FIELD], MAX_STATEMENT_BYTES, 'statement')
 }
 
 /** Validates the structure and encoding of a ticket, but not its signatures. */
 export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
-  const document = parseAs(ticketSchema, decode(bytes, MAX_TICKET_BYTES, 'ticket'), 'ticket')
-  return envelope(document, document.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
+  const document = read(ticketSchema, bytes, MAX_TICKET_BYTES, 'ticket')
+  return envelope(document, document.known.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
 /** Validates the structure and encoding of an acceptance, but not its signatures. */
 export function parseAcceptance(bytes: Uint8Array): Envelope<AcceptanceBody> {
-  const document = parseAs(acceptanceSchema, decode(bytes, MAX_STATEMENT_BYTES, 'acceptance'), 'acceptance')
-  return envelope(document, document.signed[ACCEPTANCE_FIELD], MAX_ACCEPTANCE_BYTES, 'acceptance')
+  const document = read(acceptanceSchema, bytes, MAX_STATEMENT_BYTES, 'acceptance')
+  return envelope(document, document.known.signed[ACCEPTANCE_FIELD], MAX_ACCEPTANCE_BYTES, 'acceptance')
 }
 
 /** Validates the structure and encoding of a directive, but not its signatures. A known kind must name the role that it needs. */
 export function parseDirective(bytes: Uint8Array): Envelope<DirectiveBody> {
-  const document = parseAs(directiveSchema, decode(bytes, MAX_STATEMENT_BYTES, 'directive'), 'directive')
-  const body = document.signed[DIRECTIVE_FIELD]
+  const document = read(directiveSchema, bytes, MAX_STATEMENT_BYTES, 'directive')
+  const body = document.known.signed[DIRECTIVE_FIELD]
   const { format, fleet, sequence, note, what, role, ...fields } = body
+  let { unknown } = document
   if (isKnownKind(what)) {
     const kind = DIRECTIVE_KINDS[what]
-    parseAs<unknown>(kind.fields, fields, 'directive')
+    const own = readKnownFields<unknown>(kind.fields, fields)
+    if (!own.result.success) throw new PlacedRefusal('Malformed', 'directive', explain(own.result.error))
+    unknown = own.unknown ?? unknown
     if (role !== kind.role)
       throw new Refusal('WrongSignature', `directive: "${what}" needs the role "${kind.role}", and not "${role}"`, {
         fix: 'create it again, and sign it with keys of that role'
       })
   }
-  const found = envelope(document, body, MAX_DIRECTIVE_BYTES, 'directive')
+  const found = envelope({ ...document, unknown }, body, MAX_DIRECTIVE_BYTES, 'directive')
   // An annex holds the document as a JSON string, in which every quote and backslash takes two bytes.
   checkSize(encode(new TextDecoder().decode(found.bytes)), MAX_DIRECTIVE_BYTES, 'directive, with its quotes escaped')
   return found
@@ -234,8 +271,9 @@ export function parseRequest<Body>(
     signatures: signaturesSchema,
     signed: z.strictObject({ ...targetsFields, [field]: body })
   })
-  const document = parseAs(schema, decode(bytes, MAX_STATEMENT_BYTES, what), what) as Shape
-  return envelope(document, document.signed[field] as Body, MAX_STATEMENT_BYTES, what)
+  const document = read(schema as z.ZodType as z.ZodType<SignedShape>, bytes, MAX_STATEMENT_BYTES, what)
+  checkRequired(what, document.unknown)
+  return envelope(document, document.known.signed[field] as Body, MAX_STATEMENT_BYTES, what)
 }
 
 /** Parses an entry for signing. A release of upstart-peer signs an entry only if it understands the whole entry. */
@@ -245,11 +283,19 @@ function parseToSign(bytes: Uint8Array): Envelope<Manifest> {
   return found
 }
 
-/** Adds a signature for each signer, replacing any earlier signature by the same key. */
+/** Adds a signature for each signer, replacing any earlier signature by the same key. Nobody signs what they cannot read. */
 export function signedWith(
-  found: { readonly metadata: Metadata<Root> | Metadata<Targets> },
+  found: { readonly metadata: Metadata<Root> | Metadata<Targets>; readonly unknown?: UnknownFields | undefined },
   signers: readonly Signer[]
 ): Uint8Array {
+  if (found.unknown !== undefined)
+    throw new Refusal(
+      'Malformed',
+      `the document has ${formatFields(found.unknown.all)}, which this release does not know`,
+      {
+        fix: `${UPDATE_RELEASE}, or create the document again`
+      }
+    )
   const signed = found.metadata.signed.toJSON()
   const message = Buffer.from(signedText(signed))
   const signatures = new Map(Object.values(found.metadata.signatures).map(({ keyID, sig }) => [keyID, sig]))

@@ -11,6 +11,7 @@ import { setBounded } from '../caches.ts'
 import { type AnnexDocument, decode, encode, sha256 } from '../canonical-json.ts'
 import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import type { Directive, Statement, StatementBody } from '../statements/statement.ts'
+import { checkRequired } from '../unknown-fields.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import {
@@ -56,7 +57,7 @@ export const ALWAYS_VERIFIED = 64
 /** What the stored entries that have been opened so far save the older ones. */
 interface StoreOpening {
   /** The classes that have been parsed, as JSON. */
-  classes: Map<string, string>
+  classes: Map<string, string | undefined>
   /** Maps the hash of each authentic entry's parent to the root under which that entry is authentic. */
   parents: Map<string, ParsedRoot>
 }
@@ -222,6 +223,7 @@ class RootChain implements Trust {
         fix: 'start the peer without a ticket'
       })
     checkThreshold(this.root, 'admission', found.metadata, 'ticket')
+    checkRequired('this ticket', found.unknown)
     const ticket = { ...found.content, expires: found.expires, text }
     setBounded(this.#tickets, text, ticket, MAX_TICKETS)
     return ticket
@@ -236,10 +238,10 @@ class RootChain implements Trust {
   }
 
   #annexDocument<Body extends CommandBody>(found: Envelope<Body>, kind: CommandKind): AnnexDocument<Body> {
-    const { hash, keys, content: body, bytes } = found
+    const { hash, keys, content: body, bytes, unknown } = found
     this.#checkFleet(body.fleet, kind)
     const isLapsed = !this.#isCovered(rolesOf(body), found, kind)
-    return { hash, keys, body, text: new TextDecoder().decode(bytes), isLapsed }
+    return { hash, keys, body, text: new TextDecoder().decode(bytes), isLapsed, ...(unknown && { unknown }) }
   }
 
   withRoot(bytes: Uint8Array): Trust {
@@ -292,6 +294,7 @@ class RootChain implements Trust {
     )
     if (root === undefined) return undefined
     const manifest = readStoredManifest(content, classes)
+    if (manifest === undefined) return undefined
     parents.set(manifest.parent, root)
     const entry = { version: manifest.version, parent: manifest.parent, hash, manifest, bytes }
     this.#expiries.set(entry, Date.parse(found.signed.expires))
@@ -303,8 +306,8 @@ class RootChain implements Trust {
     const found = parseStatement(bytes)
     this.#checkFleet(found.content.fleet, 'statement')
     const isCovered = this.#isCovered(rolesFor(found.content.what), found, 'statement')
-    const { hash, keys, content, expires } = found
-    const statement = { hash, keys, body: content, expires, bytes: found.bytes }
+    const { hash, keys, content, expires, unknown } = found
+    const statement = { hash, keys, body: content, expires, bytes: found.bytes, ...(unknown && { unknown }) }
     if (!isCovered) this.#lapsed.add(statement)
     return statement
   }

@@ -9,21 +9,31 @@ const MAX_METHODS = 128
 const MAX_NAMED = 32
 
 /** The allowed callers of a method. A caller must match at least one of the fields. */
-const callersSchema = z
-  .strictObject({
-    /** The ids of allowed peers and clients. The connection authenticates the caller's id. */
-    peers: z.array(peerIdSchema).min(1).max(MAX_NAMED).optional(),
-    /** The classes whose code may call the method. In a private fleet, tickets restrict which peers can host each class. */
-    classes: z.array(nameSchema).min(1).max(MAX_NAMED).optional(),
-    /** Allows callers that hold an operator's ticket. */
-    operators: z.literal(true).optional()
-  })
-  .refine((one) => Object.keys(one).length > 0, 'specify the allowed callers with "peers", "classes" or "operators"')
+const callersSchema = z.strictObject({
+  /** The ids of allowed peers and clients. The connection authenticates the caller's id. */
+  peers: z.array(peerIdSchema).min(1).max(MAX_NAMED).optional(),
+  /** The classes whose code may call the method. In a private fleet, tickets restrict which peers can host each class. */
+  classes: z.array(nameSchema).min(1).max(MAX_NAMED).optional(),
+  /** Allows callers that hold an operator's ticket. */
+  operators: z.literal(true).optional()
+})
+type Callers = z.infer<typeof callersSchema>
 
-/** Maps each method to its allowed callers. */
-export const accessSchema = z
-  .record(nameSchema, callersSchema)
-  .refine((access) => Object.keys(access).length <= MAX_METHODS, `at most ${MAX_METHODS} methods`)
+const byMethod = (callers: z.ZodType<Callers>): z.ZodType<Record<string, Callers>> =>
+  z
+    .record(nameSchema, callers)
+    .refine((access) => Object.keys(access).length <= MAX_METHODS, `at most ${MAX_METHODS} methods`)
+
+/** Maps each method to its allowed callers, as an author writes it. */
+export const accessSchema = byMethod(
+  callersSchema.refine(
+    (one) => Object.keys(one).length > 0,
+    'specify the allowed callers with "peers", "classes" or "operators"'
+  )
+)
+
+/** A later release may name the callers only in fields that this release skips. Nobody may call that method here. */
+export const signedAccessSchema = byMethod(callersSchema)
 
 export type Access = z.infer<typeof accessSchema>
 

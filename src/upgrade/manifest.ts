@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { hashSchema, nameSchema, pathSchema, versionSchema } from '../names.ts'
 import { readConditionSchema, readScheduleSchema } from '../schedule/forward-compatibility.ts'
-import { accessSchema } from './access-control.ts'
+import { signedAccessSchema } from './access-control.ts'
 import { needsSchema } from './permissions.ts'
 
 export const MAX_ENTRY_BYTES = 64 * 1024
@@ -66,7 +66,7 @@ const classUpgradeSchema = z.strictObject({
   /** The network access and files that the code needs in addition to its state. If it is absent, the code needs neither. */
   needs: needsSchema.optional(),
   /** The allowed callers of each method. Methods that are not listed are open to all callers. */
-  access: accessSchema.optional(),
+  access: signedAccessSchema.optional(),
   /**
    * The condition under which nodes start the future adapter without waiting for a call. If it is absent, they start the
    * adapter at the first call.

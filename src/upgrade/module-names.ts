@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes the names of the modules that `pack` generates. Manifests cannot gain new fields, so these names tell peers
+ * Encodes and decodes the names of the modules that `pack` generates. A manifest has no fields for their roles, so these names tell peers
  * and commands what a version is. No other module knows them. The names have been released, so they never change. A new fact goes
  * into the bundle, and not into another name.
  */

@@ -1,5 +1,5 @@
 /**
- * Decodes what a signed manifest says about one version of a class (SPEC S57). Manifests cannot gain fields, so these facts are
+ * Decodes what a signed manifest says about one version of a class (SPEC S57). It has no fields for these facts, so they are
  * encoded in the names of generated modules, and in markers among the constraints. Code that decides something about a
  * version asks `decodeVersion`. The facts need no bundle, so every peer that has the entry decodes the same ones.
  */

@@ -8,6 +8,7 @@ import { comesFromSource, type Message, type MessageOf } from '../../../src/over
 import { repeat } from '../../base/os/repeating.ts'
 import { within } from '../process-protocol/deadlines.ts'
 import type { Discovery } from './discovery.ts'
+import { HAS_UNKNOWN_FIELD } from './earlier-releases.ts'
 import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
 import { Inbound, Outbound } from './peer-session.ts'
 import type { Part } from './piece-parts.ts'
@@ -167,7 +168,7 @@ export class Network implements Wires {
     })
     this.#gossip.start({
       admits: (peer) => handlers.admits?.(peer) ?? true,
-      validate: (topic, bytes, from) => handlers.validate(topic, bytes, from),
+      validate: (topic, bytes, from) => this.#validate(handlers, topic, bytes, from),
       deliver: (from, topic, bytes) => handlers.published(from, topic, bytes, this.#listUnreached()),
       rejected: (from, topic) => this.disconnect(from, `it forwarded an invalid ${topic}`, true)
     })
@@ -275,7 +276,8 @@ export class Network implements Wires {
         `the ${topic} is ${bytes.byteLength} bytes long, but the limit is ${MAX_BYTES[topic]}`
       )
     }
-    this.#gossip.publish(topic, bytes)
+    // Anti-entropy spreads what a broadcast must not carry.
+    if (!HAS_UNKNOWN_FIELD[topic](bytes)) this.#gossip.publish(topic, bytes)
   }
 
   async wire(peer: string, addresses: string[], name: string, signal?: AbortSignal): Promise<Wire> {
@@ -318,6 +320,14 @@ export class Network implements Wires {
     this.#gossip.close()
     for (const session of this.#sessions.values()) session.outbound.end('this peer is stopping', false)
     await this.#transport.close()
+  }
+
+  /** Gossipsub would forward a document with an unknown field to peers of release 0.11.0 too, so its broadcast ends here. */
+  #validate(handlers: NetworkHandlers, topic: GossipTopic, bytes: Uint8Array, from: string): Verdict {
+    const verdict = handlers.validate(topic, bytes, from)
+    if (verdict !== 'accept' || !HAS_UNKNOWN_FIELD[topic](bytes)) return verdict
+    handlers.published(from, topic, bytes, this.peers())
+    return 'ignore'
   }
 
   #listUnreached(): string[] {

@@ -13,6 +13,7 @@ import {
 import { validated } from '../../../src/validation.ts'
 import { decode } from '../../base/encoding/cbor.ts'
 import { FrameReader, frameOf, isUnshared, type Parts, sizeOf } from '../../base/encoding/frames.ts'
+import { inVersion } from './earlier-releases.ts'
 import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, parsePart, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
@@ -167,8 +168,11 @@ export class Outbound {
         if (!this.#sendPart()) return
         continue
       }
-      this.#queuedBytes -= next.length
-      this.#write(next.frame)
+      const { message, frame, length } = next
+      this.#queuedBytes -= length
+      const converted = message && inVersion(message, this.#version)
+      if (converted === message) this.#write(frame)
+      else if (converted !== undefined) this.#write(frameOfMessage(converted))
     }
   }
 

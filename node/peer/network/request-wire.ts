@@ -2,6 +2,7 @@
 import type { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { validated } from '../../../src/validation.ts'
 import { decode } from '../../base/encoding/cbor.ts'
 import { FrameReader, frameAround, frameOf } from '../../base/encoding/frames.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
@@ -72,7 +73,7 @@ export class RequestWire<Reply> {
   #read(chunk: Uint8Array): void {
     try {
       for (const payload of this.#reader.read(chunk)) {
-        const reply = this.#protocol.replySchema.parse(decode(payload))
+        const reply = validated(this.#protocol.replySchema, decode(payload), 'response')
         this.#pending.shift()?.resolve(reply)
         this.#restartTimer()
       }

@@ -6,9 +6,11 @@
  * blame. A correctly signed entry that breaks a rule of the upgrade log raises an alarm.
  */
 import { attempt, Refusal } from '../../errors.ts'
+import { shortPeer } from '../../format.ts'
 import { advise, option, step, upstart } from '../../remedy.ts'
 import { refuseRemovedName, type Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
+import { checkRequired } from '../../unknown-fields.ts'
 import type { Entry, Manifest } from '../../upgrade/manifest.ts'
 import { checkSchedules } from '../../upgrade/schedule-checks.ts'
 import type { Topic, Trusted } from '../protocol/events.ts'
@@ -62,6 +64,7 @@ export class Ingest {
       left = left.filter((entry) => this.#addEntry(entry).what === 'orphan')
     }
     this.#context.statements.restore(statements, (bytes) => this.#trust.openStatement(bytes))
+    for (const one of this.#context.statements.unreadable) this.#noteStatement(one)
   }
 
   receiveStatement(bytes: Uint8Array): Ingested {
@@ -89,7 +92,23 @@ export class Ingest {
     if (signed instanceof Refusal) return { what: 'forged', refusal: signed }
     // The sender is not to blame: peers receive revocations at different times, and their clocks differ.
     if (!this.#context.admission.covers(signed)) return { what: 'stranger' }
-    return { what: this.#view.put(signed, seenAt) ? 'new' : 'known', signed }
+    if (!this.#view.put(signed, seenAt)) return { what: 'known', signed }
+    if (signed.unknown !== undefined || this.#context.unreadable !== undefined) this.#noteRecord(signed)
+    return { what: 'new', signed }
+  }
+
+  #noteRecord(record: SignedRecord): void {
+    const { peer } = record.record
+    this.#context.noteFields({
+      key: peer,
+      what: `the record of peer ${shortPeer(peer)}`,
+      unknown: record.unknown,
+      record
+    })
+  }
+
+  #noteStatement({ hash, unknown }: Statement): void {
+    if (unknown !== undefined) this.#context.noteFields({ key: hash, what: `statement ${hash.slice(0, 12)}`, unknown })
   }
 
   /**
@@ -212,6 +231,8 @@ export class Ingest {
     if (statement instanceof Refusal) return statement
     // Refuse the statement even if this peer already has it, because other peers would not accept it.
     if (!this.#trust.covers('statement', bytes)) return this.#lapsed('the statement')
+    const tooOld = attempt(() => checkRequired('this statement', statement.unknown))
+    if (tooOld instanceof Refusal) return tooOld
     const { body } = statement
     if (body.what === 'pause' && statement.expires <= this.#context.unixTime())
       return new Refusal('Expired', 'the pause has expired', { fix: 'sign a new pause' })
@@ -256,6 +277,7 @@ export class Ingest {
   #addStatement(statement: Statement): Ingested {
     const addition = this.#context.statements.add(statement)
     if (addition === 'known') return { what: 'known' }
+    this.#noteStatement(statement)
     // The first roster of a group matters only to its members, so it wakes no component on other peers.
     const { body } = statement
     const { group, statements } = this.#context

@@ -103,6 +103,7 @@ export class Roots {
     if (next === this.#trust) return { what: 'known' }
     this.#trust = next
     this.#persist(this.#trust.root)
+    this.#noteFields()
     this.#context.report('root')
     this.#history.addReceived(this.#trust.root.hash)
     this.#unknownKeys = undefined
@@ -119,6 +120,12 @@ export class Roots {
   /** Persists the roots from the configuration too, because the configuration may contain fewer roots at the next start. */
   persist(): void {
     for (const root of this.#trust.roots.slice(this.#persisted)) this.#persist(root)
+    this.#noteFields()
+  }
+
+  #noteFields(): void {
+    const { version, unknown } = this.#trust.root
+    this.#context.noteFields({ key: 'root', what: `root ${version}`, unknown })
   }
 
   #persist(root: TrustedRoot): void {

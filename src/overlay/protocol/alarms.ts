@@ -1,6 +1,7 @@
 /** The alarms that a peer raises, each with its meaning and its fix. docs/reference/signals.md is generated from this table. */
 import { type ErrorMeaning, REFUSALS, type RefusalName } from '../../errors.ts'
 import { advise, describeSteps, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../remedy.ts'
+import { UPDATE_RELEASE } from '../../unknown-fields.ts'
 
 export type AlarmMeaning = Omit<ErrorMeaning, 'retry'>
 
@@ -176,6 +177,7 @@ export type AlarmName = keyof typeof OWN_ALARMS | RefusalName
 const OF_REFUSALS: Partial<Record<RefusalName, () => Remedy>> = {
   NoSpace: onHost('free up disk space, or raise --bundle-quota'),
   DiskFailure: onHost('check the system log for disk errors, and copy the data before you replace the disk'),
+  PeerTooOld: onHost(UPDATE_RELEASE),
   Equivocation: () => advise('repair', 'sign a new statement, and find out who else has the key')
 }
 

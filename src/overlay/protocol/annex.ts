@@ -1,6 +1,6 @@
 /**
- * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). The record has a strict schema,
- * but an annex may contain unknown fields. Peers forward it byte for byte, so later releases can add fields.
+ * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). Release 0.11.0 rejects a
+ * new field in a record, but forwards an annex byte for byte, whatever fields it has.
  *
  * Its size is limited. The safety fields and the peer's own fields are always included. The directives, the acceptances, the
  * reports (`annex-reports.ts`) and the traffic figures share the remaining space, in that order.

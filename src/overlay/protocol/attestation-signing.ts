@@ -19,6 +19,6 @@ export function attestationForm(fleet: string, seed?: Uint8Array): AttestationFo
       if (signer === undefined) throw new Error('an attestation cannot be signed without the peer’s key')
       return seal(encode(attestation), signer, domain)
     },
-    open: (bytes) => unseal(format, keyOf, bytes)
+    open: (bytes) => unseal(format, keyOf, bytes).body
   }
 }

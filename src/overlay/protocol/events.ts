@@ -17,6 +17,7 @@ import type { Reason } from '../../schedule/verdict.ts'
 import type { Directive, Statement } from '../../statements/statement.ts'
 import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
+import type { UnknownFields } from '../../unknown-fields.ts'
 import type { Head, SharedLogs } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type {
@@ -43,6 +44,7 @@ export interface TrustedRoot extends Readonly<Head> {
   /** The expiry in Unix milliseconds, or Infinity if the root never expires. */
   readonly expires: number
   readonly bytes: Uint8Array
+  readonly unknown?: UnknownFields | undefined
 }
 
 /**

@@ -22,6 +22,7 @@ import { Outbox } from './outbox.ts'
 import { DEFAULT_LIMITS, type PeerInit, type PeerLimits } from './peer-defaults.ts'
 import type { ObjectRecord } from './record.ts'
 import type { TrafficReport } from './traffic-report.ts'
+import { type UnreadableDocument, UnreadableDocuments } from './unreadable-documents.ts'
 
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []
@@ -75,6 +76,8 @@ export class PeerContext {
   allowed: readonly string[] | undefined
   /** What this host lacks for each release, by the hash of its entry (Y70). */
   lacks?: Readonly<Record<string, string>>
+  /** It is created by the first document with an unknown field, because most peers never see one. */
+  unreadable?: UnreadableDocuments
   /** The fields of this peer's annex. */
   annex: AnnexFields
   /** `membership/neighbours.ts` maintains `connected` and `neighbours`. Each change creates a new array, so callers can iterate safely. */
@@ -131,6 +134,11 @@ export class PeerContext {
   /** Reports a change. The components that depend on it run before the step ends. */
   report(change: Change): void {
     this.changes.add(change)
+  }
+  /** Notes whether a verified document requires a field that this release does not know (U5). */
+  noteFields(document: UnreadableDocument): void {
+    if (document.unknown !== undefined) this.unreadable ??= new UnreadableDocuments(this)
+    this.unreadable?.note(document)
   }
   hash53(text: string): number {
     return this.authority.hash53(text)

@@ -8,8 +8,8 @@
 import { hash, type KeyObject } from 'node:crypto'
 import type { z } from 'zod'
 import { setBounded } from '../../caches.ts'
-import { checkSize, decode, encode, parseAs } from '../../canonical-json.ts'
-import { Refusal } from '../../errors.ts'
+import { checkSize, decode, encode, explain } from '../../canonical-json.ts'
+import { PlacedRefusal, Refusal } from '../../errors.ts'
 import {
   peerIdOf,
   privateKeyFromSeed,
@@ -19,6 +19,7 @@ import {
   verifyEd25519
 } from '../../trust/keys.ts'
 import type { Trust } from '../../trust/trust.ts'
+import { readKnownFields, type UnknownFields } from '../../unknown-fields.ts'
 import { type Annex, annexSchema, MAX_ANNEX_BYTES, type SignedAnnex, signedAnnex } from './annex.ts'
 import type { Authority } from './events.ts'
 import { MAX_RECORD_BYTES, type PeerRecord, recordSchema, type SignedRecord, signedRecord } from './record.ts'
@@ -38,7 +39,7 @@ interface Format<Body> {
 
 /** A format whose documents are stored and forwarded. `signed` builds the value that is stored. */
 interface Form<Body, Signed> extends Format<Body> {
-  readonly signed: (body: Body, bytes: Uint8Array, hash53: (text: string) => number) => Signed
+  readonly signed: (body: Body, bytes: Uint8Array, hash53: (text: string) => number, unknown?: UnknownFields) => Signed
 }
 
 const RECORD: Form<PeerRecord, SignedRecord> = {
@@ -75,20 +76,34 @@ export function keyRing(): (peer: string) => KeyObject {
   }
 }
 
-/** Parses a sealed document, and verifies that the peer named in it has signed it. @throws Refusal otherwise */
-export function unseal<Body extends { readonly peer: string }>(
-  { what, domain, maxBytes, schema }: Format<Body>,
-  keyOf: (peer: string) => KeyObject,
-  bytes: Uint8Array
-): Body {
+interface Opened<Body> {
+  readonly body: Body
+  readonly unknown: UnknownFields | undefined
+}
+
+function parseSealed<Body>({ what, maxBytes, schema }: Format<Body>, bytes: Uint8Array): Opened<Body> {
   checkSize(bytes, maxBytes, what)
   if (bytes.byteLength <= SIGNATURE_BYTES)
     throw new Refusal('Malformed', `${what}: it is too short to contain a signature and a body`)
-  const json = bytes.subarray(SIGNATURE_BYTES)
-  const body = parseAs(schema, decode(json, maxBytes, what), what)
-  if (!verifyEd25519(keyOf(body.peer), message(domain, json), bytes.subarray(0, SIGNATURE_BYTES)))
-    throw new Refusal('WrongSignature', `${what}: it names peer ${body.peer}, but is not signed by that peer`)
-  return body
+  const { result, unknown } = readKnownFields(schema, decode(bytes.subarray(SIGNATURE_BYTES), maxBytes, what))
+  if (!result.success) throw new PlacedRefusal('Malformed', what, explain(result.error))
+  return { body: result.data, unknown }
+}
+
+export const readUnverifiedRecord = (bytes: Uint8Array): Opened<PeerRecord> => parseSealed(RECORD, bytes)
+
+/** Parses a sealed document, and verifies that the peer named in it has signed it. @throws Refusal otherwise */
+export function unseal<Body extends { readonly peer: string }>(
+  format: Format<Body>,
+  keyOf: (peer: string) => KeyObject,
+  bytes: Uint8Array
+): Opened<Body> {
+  const opened = parseSealed(format, bytes)
+  const { peer } = opened.body
+  const signed = message(format.domain, bytes.subarray(SIGNATURE_BYTES))
+  if (!verifyEd25519(keyOf(peer), signed, bytes.subarray(0, SIGNATURE_BYTES)))
+    throw new Refusal('WrongSignature', `${format.what}: it names peer ${peer}, but is not signed by that peer`)
+  return opened
 }
 
 /** Returns `unseal` for one format. Results are cached by the identity of the byte array. */
@@ -100,7 +115,8 @@ function opener<Body extends { readonly peer: string }, Signed>(
   return (bytes) => {
     const known = opened.get(bytes)
     if (known !== undefined) return known
-    const signed = form.signed(unseal(form, keyOf, bytes), bytes, hash53)
+    const { body, unknown } = unseal(form, keyOf, bytes)
+    const signed = form.signed(body, bytes, hash53, unknown)
     opened.set(bytes, signed)
     return signed
   }

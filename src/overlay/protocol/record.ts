@@ -16,6 +16,7 @@ import {
   versionSchema
 } from '../../names.ts'
 import { MAX_TICKET_BYTES } from '../../trust/ticket.ts'
+import type { UnknownFields } from '../../unknown-fields.ts'
 import { MAX_CLASSES } from '../../upgrade/manifest.ts'
 
 export const MAX_RECORD_BYTES = 64 * 1024
@@ -197,14 +198,22 @@ export interface SignedRecord {
   readonly weight: number
   /** Whether an upgrade of any of the peer's objects has failed. */
   readonly hasFailed: boolean
+  /** The fields that `bytes` has in addition to `record`. */
+  readonly unknown?: UnknownFields
 }
 
 /** Precomputes the values that are needed by every peer that stores the record. */
-export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (text: string) => number): SignedRecord {
+export function signedRecord(
+  record: PeerRecord,
+  bytes: Uint8Array,
+  hash53: (text: string) => number,
+  unknown?: UnknownFields
+): SignedRecord {
   const { peer, incarnation, counter } = record
   const hasFailed = tellsFailure(record)
   const weight = hash53(`${peer}.${incarnation}.${counter}`)
-  return { record, bytes, stamp: [peer, incarnation, counter], weight, hasFailed }
+  const signed: SignedRecord = { record, bytes, stamp: [peer, incarnation, counter], weight, hasFailed }
+  return unknown === undefined ? signed : { ...signed, unknown }
 }
 
 /**

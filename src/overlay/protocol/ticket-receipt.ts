@@ -23,5 +23,5 @@ export function signReceipt({ peer, number, expires }: Receipt, fleet: string, s
 /** @throws Refusal if the bytes are malformed, or are not signed by the peer that they name */
 export function openReceipt(bytes: Uint8Array, fleet: string): Receipt {
   const format = { what: 'receipt', domain: domainOf(fleet), maxBytes: MAX_RECEIPT_BYTES, schema: receiptSchema }
-  return unseal(format, keyRing(), bytes)
+  return unseal(format, keyRing(), bytes).body
 }

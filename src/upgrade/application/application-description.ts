@@ -1,5 +1,5 @@
 /**
- * The description of an application's version, which is a JSON document in its bundle (SPEC Y34). Manifests cannot gain new fields,
+ * The description of an application's version, which is a JSON document in its bundle (SPEC Y34). A manifest has no fields for it,
  * so every new fact about an application goes here. Readers ignore the fields that they do not know. A fact that must not be ignored
  * comes with a feature in `requires`, and a peer that lacks the feature refuses the version before it stops anything.
  *

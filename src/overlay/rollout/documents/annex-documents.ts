@@ -6,6 +6,7 @@
 
 import type { AnnexDocument } from '../../../canonical-json.ts'
 import { attempt, Refusal } from '../../../errors.ts'
+import { checkRequired } from '../../../unknown-fields.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import {
   type Annex,
@@ -90,7 +91,12 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
       return new Refusal('Lapsed', `the ${this.#kind} is signed with keys that the newest root no longer accepts`, {
         fix: 'create it again, and sign it with keys of the newest root'
       })
-    const known = this.byHash.get(opened.hash)
+    const { hash, unknown } = opened
+    const what = `${this.#kind} ${hash.slice(0, 12)}`
+    if (source === 'annex') this.context.noteFields({ key: hash, what, unknown })
+    const tooOld = attempt(() => checkRequired(what, unknown))
+    if (tooOld instanceof Refusal) return tooOld
+    const known = this.byHash.get(hash)
     if (known?.isLapsed === false) return known
     const refusal = known === undefined ? this.makeRoom(opened, source) : undefined
     if (refusal !== undefined) return refusal

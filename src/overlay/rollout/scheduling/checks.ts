@@ -24,6 +24,7 @@ export interface Situation {
   readonly missingBundle?: string | undefined
   readonly unmetNeed?: Reason | undefined
   readonly duplicates?: string | undefined
+  readonly unreadable?: string | undefined
   /** It is not looked up while `duplicates` or `pause` fails. */
   readonly missingVersions?: Delay | undefined
   readonly postponement?: Delay | undefined
@@ -81,6 +82,9 @@ export const CHECKS = [
 
   // Two processes use this peer's identity. Neither may act, whatever the operators and the schedule say.
   { name: 'duplicates', stage: 'schedule', isRepeated: true, find: (one) => because('turn', one.duplicates) },
+
+  // A document requires a field of a later release (U5). It may be a pause, or change the meaning of any check below.
+  { name: 'unreadable', stage: 'schedule', isRepeated: true, find: (one) => because('unknown', one.unreadable) },
 
   // An operator has paused the version or holds this host. The condition would promise a time that the pause does not keep.
   { name: 'pause', stage: 'schedule', isRepeated: true, find: (one) => one.schedule.pause },

@@ -69,6 +69,9 @@ export class LiveSituation implements Situation {
     const { duplicates } = this.#object.host.context
     return duplicates && describeDuplicates(duplicates)
   }
+  get unreadable(): string | undefined {
+    return this.#object.host.context.unreadable?.obstacle
+  }
   get missingReports(): Delay | undefined {
     // A service that is down has nothing to lose, and the version may be its repair.
     if (this.isFirstInstallation || isRepair(this.#object, this.#target, this.#now)) return undefined

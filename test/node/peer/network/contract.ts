@@ -223,7 +223,7 @@ export function networkContract(form: Form): void {
       const wrong: [string, Uint8Array][] = [
         ['no CBOR', frame(Uint8Array.from([0xff]), 10)],
         ['no message', frame(encode({ kind: 'gift' }), 1000)],
-        ['a field too many', frame(encode({ ...want(1), more: 1 }), 1000)],
+        ['an unknown field that is required', frame(encode({ ...want(1), tide: 1, required: ['tide'] }), 1000)],
         ['an index beyond the bound', frame(encode(want(1_000_000)), 1000)],
         ['oversize', Uint8Array.from([0x7f, 0, 0, 0])]
       ]

@@ -25,6 +25,7 @@ const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['bundle', { missingBundle: 'fetches' }, 'fetches'],
   ['needs', { unmetNeed: reason('needs the network') }, 'needs the network'],
   ['duplicates', { duplicates: 'two processes' }, 'two processes'],
+  ['unreadable', { unreadable: 'too old' }, 'too old'],
   ['pause', { schedule: { pause: delay('paused') } }, 'paused'],
   ['condition', { schedule: { condition: delay('window') } }, 'window'],
   ['upgrade log', { missingVersions: delay('later versions') }, 'later versions'],
