@@ -4,9 +4,9 @@ import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse } from 'yaml'
-import { parseServiceFile, writtenNameOf } from '../../node/authoring/application/service-file.ts'
+import { parseServiceFile } from '../../node/authoring/application/service-file.ts'
 import { programVariables } from '../../node/library/program/host-variables.ts'
-import { applicationSchema, FEATURE_KEYS, featureOf } from '../../src/upgrade/application/application.ts'
+import { applicationSchema } from '../../src/upgrade/application/application.ts'
 import { MEDIAWIKI_KEYS, SERVER_FILES } from '../rigs/apps/drivers/mediawiki.ts'
 import { blocksOf, blocksUnder, readPage } from './pages.ts'
 
@@ -29,17 +29,6 @@ describe('docs/tasks/frameworks.md', () => {
     assert.deepEqual(
       files.map(({ text }) => `${text.replace(/^[#;] /, '')}\n`),
       Object.entries(SERVER_FILES).map(([name, text]) => `${name}\n${text.replaceAll(omitted, '')}`)
-    )
-  })
-})
-
-describe('docs/tasks/upgrading.md', () => {
-  it('names every key that an earlier peer cannot run, with the release that it needs', () => {
-    const needs = readPage('docs/tasks/upgrading.md').matchAll(/^- (.+) needs? (\d+\.\d+\.\d+)\.$/gm)
-    const named = [...needs].flatMap(([, keys, since]) => keys!.match(/`[\w.]+`/g)!.map((key) => `${key} ${since}`))
-    assert.deepEqual(
-      named.sort(),
-      FEATURE_KEYS.map((key) => `\`${writtenNameOf(key)}\` ${featureOf(key).since}`).sort()
     )
   })
 })
