@@ -22,8 +22,8 @@ const MAGIC = 'SQLite format 3\0'
 const WAL_MAGIC = 0x377f0683
 const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex')
 const FORMAT_OF_WAL_INDEX = 3007000
-const WAL_HEADER_BYTES = 32
-const FRAME_HEADER_BYTES = 24
+export const WAL_HEADER_BYTES = 32
+export const FRAME_HEADER_BYTES = 24
 const INDEX_COPY_BYTES = 48
 
 const header = Buffer.alloc(100)

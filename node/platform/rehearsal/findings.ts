@@ -72,6 +72,8 @@ export interface Finding {
   idSubject?: string
   /** The fields or columns that differ. */
   fields: string[]
+  /** All fields of the subject that have such a finding. Up to release 0.11.0 they shared one id, whose acceptance still holds. */
+  idFields?: string[]
   /** The HTTP statuses that requests get instead of their earlier ones. */
   statuses?: string[]
   /** Whether `judgeResponse` calls one of those responses a failure. */
@@ -98,6 +100,10 @@ export interface Finding {
   /** Users' data. Never log or gossip it. */
   examples: string[]
 }
+
+/** A change that the old version makes to its data by merely starting or running. Its names are not masked. */
+export type OwnChange = Pick<Finding, 'kind' | 'unit' | 'subject' | 'fields' | 'count' | 'of'> &
+  Partial<Pick<Finding, 'halts' | 'emptied'>>
 
 export const MAX_EXAMPLES = 3
 const SHOWN_FIELDS = 5
@@ -195,10 +201,20 @@ export function findingId(service: string, finding: Finding): string {
   return withHash(broad, [broad, fields.toSorted(), statuses.toSorted(), unconfirmed !== undefined])
 }
 
-/** Returns the other ids whose acceptance covers a finding: that of the confirmed finding, and that of release 0.4.0. */
+/** Up to release 0.11.0, the fields of a subject shared one id, and a rehearsal blamed the rollback for what it first saw there. */
+function listEarlierForms(finding: Finding): Finding[] {
+  if (!isLoss(finding)) return [finding]
+  const forms = [finding, { ...finding, fields: finding.idFields ?? finding.fields }]
+  return [...forms, ...forms.map((one): Finding => ({ ...one, after: 'rollback' }))]
+}
+
+/** Returns the other ids whose acceptance covers a finding: that of the confirmed finding, and those of earlier releases. */
 export function listWiderIds(service: string, finding: Finding): string[] {
-  const { unconfirmed: _, ...confirmed } = finding
-  const ids = new Set([findingId(service, confirmed), broadId(service, finding)])
+  const listIds = (one: Finding): string[] => {
+    const { unconfirmed: _, ...confirmed } = one
+    return [findingId(service, one), findingId(service, confirmed), broadId(service, one)]
+  }
+  const ids = new Set(listEarlierForms(finding).flatMap(listIds))
   ids.delete(findingId(service, finding))
   return [...ids]
 }
@@ -218,10 +234,19 @@ export function formatId(parts: readonly string[]): string {
 export const excused = (finding: Finding, excuse: string): Finding =>
   finding.halts ? { ...finding, halts: false, excuse } : finding
 
-/** Merges the findings that have the same kind and subject. */
+/** Such a finding names one field at most, so that its id does not depend on what else a host has lost. */
+const isLoss = ({ kind }: Finding): boolean => ['lost', 'changed', 'constraint'].includes(kind)
+
+/** Merges the findings that have the same kind and subject, and for losses the same field. */
 export function mergeFindings(findings: readonly Finding[]): Finding[] {
-  const groups = Map.groupBy(findings, (one) => [one.kind, one.after, one.unit, one.excuse, one.subject].join('\n'))
-  return [...groups.values()].map(mergeGroup)
+  const placeOf = ({ kind, unit, excuse, subject }: Finding): string => [kind, unit, excuse, subject].join('\n')
+  const groups = Map.groupBy(findings, (one) => [placeOf(one), one.after, isLoss(one) ? one.fields : ''].join('\n'))
+  const merged = [...groups.values()].map(mergeGroup)
+  const losses = Map.groupBy(merged.filter(isLoss), placeOf)
+  return merged.map((one) => {
+    const idFields = [...new Set(joinPaths((losses.get(placeOf(one)) ?? []).map(({ fields }) => fields)))]
+    return idFields.length > 1 ? { ...one, idFields } : one
+  })
 }
 
 function mergeGroup(group: readonly Finding[]): Finding {
@@ -310,7 +335,7 @@ function describe(finding: Finding, why: string): string {
   if (kind === 'failure') return `the ${after} failed in the step "${subject}"${why}`
   if (kind === 'unmatched') return `no rule of the form matches any of the ${formatUnits(of, unit)}${why}`
   if (kind === 'constraint')
-    return `${describeSubject(subject, unit)}: the upgrade drops ${formatSome(fields, SHOWN_FIELDS) || 'a constraint'}${why}`
+    return `${describeSubject(subject, unit)}: the ${after} drops ${formatSome(fields, SHOWN_FIELDS) || 'a constraint'}${why}`
   const moment = after === 'upgrade' ? 'the upgrade' : 'the upgrade and its rollback'
   const occasion = finding.isOldCode ? ' in the old code on the new schema' : ` after ${moment}`
   const when = kind === 'round trip' || kind === 'law' ? '' : occasion

@@ -45,8 +45,14 @@ export class OutcomeMask {
       const { subject: name, fields } = this.#known.get(keyOf(finding))!
       return { ...place, name, ...(place.element !== undefined && { element: fields[0] ?? '*' }) }
     }
+    // Several fields of one subject may get the same mask. Their findings are about the same rows, so they must not be added up.
+    const alike = Map.groupBy(findings, (one) => {
+      if (one.kind !== 'changed' && one.kind !== 'constraint') return one
+      return JSON.stringify([one.after, one.excuse, keyOf({ ...one, fields: this.#known.get(keyOf(one))!.fields })])
+    })
+    const largest = [...alike.values()].map((some) => some.toSorted((a, b) => b.count - a.count)[0]!)
     return {
-      findings: findings.map((one) => rename(one, this.#known.get(keyOf(one))!)),
+      findings: largest.map((one) => rename(one, this.#known.get(keyOf(one))!)),
       compared: compared.map(mask),
       gaps: gaps.map(mask)
     }

@@ -48,10 +48,11 @@ import type { RehearsalPlan } from './plan.ts'
 import { AFTER_ROLLBACK, explainUnconfirmed, type ListWritten, Replay } from './replay/replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
-import type { Counted, Reading } from './state/inspection.ts'
+import type { Counted } from './state/inspection.ts'
 import { Inspector } from './state/inspector.ts'
-import { UNREADABLE_DATABASE } from './state/inventory.ts'
-import { combineLosses, combineUnreverted, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './state/losses.ts'
+import { type Reading, UNREADABLE_DATABASE } from './state/inventory.ts'
+import { isBookkeeping } from './state/loss-table.ts'
+import { combineLosses, combineUnreverted, excuseDeclaredGap, STORED_UNITS, withoutOwnChanges } from './state/losses.ts'
 import type { Written } from './state/written-values.ts'
 import { Steps, UNKNOWN_REVERT } from './steps.ts'
 
@@ -94,6 +95,8 @@ class Rehearsal {
   readonly #restored: Outcome[] = []
   /** For a release from a service file, the comparisons before the rollback. */
   readonly #migrated: Outcome[] = []
+  /** For such a release, what was lost even before the rollback. It is compared only if something is lost after it. */
+  readonly #unreverted: Outcome[] = []
   #installation: Pick<RehearsalReport, 'isDataChanged' | 'replacedFiles'> = {}
   readonly #starts: NonNullable<RehearsalReport['starts']> = {}
   /** The changes that the old version makes to its data by merely running. */
@@ -339,6 +342,9 @@ class Rehearsal {
     const obstacle = isRefused ? undefined : noData
     const failure = obstacle ?? (await this.#compareData(compared, this.#restored, onlyLosses))
     this.#noData ??= failure
+    // Other hosts compare their data right after the upgrade, and have to give the same loss the same id.
+    const hasLosses = joinOutcomes(this.#restored).findings.some(({ halts }) => halts)
+    if (onlyLosses && hasLosses) await this.#compareData(upgraded.directory, this.#unreverted, true)
     if (noService !== undefined) await this.#stage.remove(directory)
     return noService ?? directory
   }
@@ -399,17 +405,16 @@ class Rehearsal {
   #judgeLosses(): Outcome {
     const restored = joinOutcomes(this.#restored)
     const own = joinOutcomes(this.#ownChanges).findings
-    const combine = this.#isIrrevocable ? combineUnreverted : combineLosses
-    const losses = combine(this.#counted?.findings ?? [], restored)
+    const counted = this.#counted?.findings ?? []
+    const losses = this.#isIrrevocable
+      ? combineUnreverted(counted, restored)
+      : combineLosses(combineUnreverted(counted, joinOutcomes(this.#unreverted)), restored)
     const { findings, gaps } = joinOutcomes(losses.map((one) => withoutOwnChanges(one, own)))
     const { declared } = this.#plan
-    // Nobody has to wait for a comparison whose result the author has accepted in advance.
-    const excuse = (gap: Gap): Gap =>
-      isObstacle(gap.cause) && isDeclared(declared.loses, gap.name) ? { ...gap, cause: 'scope' } : gap
     return {
       findings: findings.map((one) => applyDeclarations(one, declared)),
       compared: restored.compared,
-      gaps: [...(this.#counted?.gaps ?? []), ...restored.gaps, ...gaps].map(excuse)
+      gaps: [...(this.#counted?.gaps ?? []), ...restored.gaps, ...gaps].map((gap) => excuseDeclaredGap(gap, declared))
     }
   }
 

@@ -1,6 +1,6 @@
 /** The result of rehearsing the upgrade of one object. */
 import { formatCount } from '../../../src/format.ts'
-import { type Finding, formatUnits, type Moment, type Unit } from './findings.ts'
+import { type Finding, formatUnits, type Moment, type OwnChange, type Unit } from './findings.ts'
 
 export interface TriedEntries {
   /** The number of entries that were converted or renamed. */
@@ -157,6 +157,8 @@ export interface RehearsalReport {
   isPartial?: true
   /** Whether the `migrate` command or the start of a release has changed the data. It is missing as long as that is unknown. */
   isDataChanged?: boolean
+  /** For a comparison of real data, the given changes of the old version that have explained a difference. */
+  ownChanges?: OwnChange[]
   /** For the rehearsal of a shared database, whether `migrateOnce` has succeeded on its copy. */
   hasMigratedCopy?: boolean
   /** Whether the old code has served every sampled request on that migrated copy, and there was at least one. @default false */

@@ -10,8 +10,6 @@ import { type Finding, type FindingKind, MAX_EXAMPLES, MIGRATION } from '../find
 export type Rewrite = boolean | undefined
 
 const CHANGED_VALUES: ReadonlySet<FindingKind> = new Set(['status', 'response', 'order'])
-/** These changes lose no data, and neither a migration nor an adapter makes them worse. */
-const HARMLESS: ReadonlySet<FindingKind> = new Set(['constraint', 'field renamed'])
 const STRICT = 'the service file has "strict: true"'
 
 /** Returns why changed values halt this release, or undefined if they are only reported. */
@@ -43,7 +41,8 @@ function joinRollbackFailures(failures: readonly Finding[]): Finding[] {
 /** @param findings the findings as they would be judged for a numbered directory */
 export function judgeRelease(findings: readonly Finding[], rules: ReleaseRules, rewrite: Rewrite): Finding[] {
   const judge = (finding: Finding): Finding => {
-    const isHarmless = HARMLESS.has(finding.kind)
+    // That loses no data, and neither a migration nor an adapter makes it worse.
+    const isHarmless = finding.kind === 'field renamed'
     if (!finding.halts || !(isHarmless || CHANGED_VALUES.has(finding.kind))) return finding
     const cause = isHarmless && !rules.strict ? undefined : explainHalt(rules, rewrite)
     return cause === undefined ? { ...finding, halts: false, isReported: true } : { ...finding, cause }

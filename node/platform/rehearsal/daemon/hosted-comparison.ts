@@ -1,13 +1,13 @@
 /** Connects the comparison of a real migration (SPEC L55) to the running peer: its states, its code, and the limits of its host. */
 
-import { dirname, join } from 'node:path'
+import { dirname } from 'node:path'
 import { DEFAULT_REHEARSAL_LIMIT_MS } from '../../../../src/upgrade/bundle-facts.ts'
 import type { RehearsalSettings } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { readDescription } from '../../../peer/bundles/description-file.ts'
 import { commandVersion } from '../../../peer/processes/chain-plan.ts'
 import { openMask } from '../../../peer/processes/process-secrets.ts'
-import { compareMigration } from '../../rehearsal/applications/real-migration.ts'
+import { RealComparison } from '../real-comparison.ts'
 import type { RehearsingPeer } from './hosted-rehearsal.ts'
 import { neededBytes } from './needed-space.ts'
 import { describeReport, describeUnrehearsed, type Rehearsed } from './results.ts'
@@ -25,7 +25,7 @@ export interface ComparisonOrder {
 }
 
 export async function compareHosted(peer: RehearsingPeer, order: ComparisonOrder): Promise<Rehearsed> {
-  const { core, loop, host, objects, previous, sandbox } = peer
+  const { core, loop, host, objects, sandbox } = peer
   const { object, entry, attempt, settings, directory } = order
   const { release, limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
   if (release === undefined) throw new Error('the version is not a release from a service file')
@@ -36,18 +36,16 @@ export async function compareHosted(peer: RehearsingPeer, order: ComparisonOrder
   const codeOf = (hash: string, number: number) =>
     commandVersion(core.log.schemaOf(hash), object, number, (sha256) => loop.bundles.codeOf(sha256))
   const versions = await Promise.all([codeOf(entry, version), codeOf(current.entry, current.version)])
-  const copies = { before: join(directory, 'before'), after: join(directory, 'after') }
-  for (const one of Object.values(copies)) makeDirectories(one)
-  const report = await compareMigration({
+  makeDirectories(directory)
+  await using comparison = new RealComparison({
     host: { warmInspection: host.warmInspection.bind(host) },
     states: { before: objects.directoryOf(object, current.attempt), after: objects.directoryOf(object, attempt) },
-    copies,
+    work: directory,
     declared: { ...settings, release },
     code: [...new Set(versions.map(({ module }) => dirname(module)))],
-    reserveBytes: neededBytes(0),
-    makeRoom: previous?.makeRoom.bind(previous),
-    signal
+    reserveBytes: neededBytes(0)
   })
+  const report = await comparison.compare({ signal })
   // An example quotes a row, which may hold a secret.
   const files = versions.flatMap(({ needs }) => needs?.files ?? [])
   const mask = openMask({ files }, readDescription(versions[0].module)?.program?.environment?.file)

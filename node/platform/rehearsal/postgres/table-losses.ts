@@ -2,18 +2,15 @@
  * Finds the rows and values that a migration has lost or overwritten in a copy of a PostgreSQL database (SPEC Q43). The server does
  * all comparing, and reads the values of a table only if the migration has touched that table.
  */
-import { excused, type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
-import { isBookkeeping } from '../state/losses.ts'
+import { type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
+import { type Change, isBookkeeping, judgeChange, judgeConstraints, type Observed } from '../state/loss-table.ts'
 import { titleOf } from './live-database.ts'
 import { identifier, literal, type Session } from './session.ts'
 import { listStamped } from './stamped-columns.ts'
 import { type Column, listTables, rowsOf, type Table } from './tables.ts'
 
-/** Further tables that frameworks rewrite when they migrate. */
-const FRAMEWORK_TABLES: ReadonlySet<string> = new Set(['ar_internal_metadata', 'django_content_type'])
-
 export const isOfMigrationTool = ({ name }: Pick<Table, 'name'>): boolean =>
-  FRAMEWORK_TABLES.has(name) || isBookkeeping({ unit: 'row', subject: name })
+  isBookkeeping({ unit: 'row', subject: name })
 
 /** A pattern cannot name a schema, so it applies to all of them. */
 export const isScratch = (patterns: readonly string[], { name }: Pick<Table, 'name'>): boolean =>
@@ -89,7 +86,7 @@ function findColumn(old: Column, before: Table, after: Table): Column | undefine
 
 const countOf = (condition: string): string => `count(*) FILTER (WHERE ${condition})`
 
-type Found = Pick<Finding, 'kind' | 'count'> & Partial<Finding>
+type Found = { change: Change } & Pick<Observed, 'count' | 'fields' | 'examples'>
 
 /** Compares the old rows in the temporary table with one table of the migrated copy. */
 class TableComparison {
@@ -130,13 +127,13 @@ class TableComparison {
     const listExamples = (text: string, where: string): Promise<string[]> =>
       this.#session.value(`SELECT ARRAY(SELECT ${row} || ${text} ${from} WHERE ${where} LIMIT ${MAX_EXAMPLES})`)
     const found: Found[] = []
-    if (lost! > 0) found.push({ kind: 'lost', count: lost!, examples: await listExamples("' is missing'", isLost) })
+    if (lost! > 0) found.push({ change: 'gone', count: lost!, examples: await listExamples("' is missing'", isLost) })
     const affected = pairs.filter((_, at) => counts[at]! > 0)
     if (affected.length === 0) return found
     const [old, next] = affected[0]!
     const outcome = next === undefined ? "' is dropped with its column'" : `' becomes ' || ${show(now(next))}`
     const examples = await listExamples(`': ' || ${show(was(old))} || ${outcome}`, isChanged(old, next))
-    return [...found, { kind: 'changed', count: changed!, fields: affected.map(([{ name }]) => name), examples }]
+    return [...found, { change: 'overwritten', count: changed!, fields: affected.map(([{ name }]) => name), examples }]
   }
 
   /** Without a key, each column is compared as a multiset. */
@@ -159,8 +156,8 @@ class TableComparison {
       if (count > 0) changed.set(old.name, count)
     }
     const found: Found[] = [
-      { kind: 'lost', count: lost },
-      { kind: 'changed', count: Math.max(0, ...changed.values()), fields: [...changed.keys()] }
+      { change: 'gone', count: lost },
+      { change: 'overwritten', count: Math.max(0, ...changed.values()), fields: [...changed.keys()] }
     ]
     return found.filter(({ count }) => count > 0)
   }
@@ -238,7 +235,7 @@ async function compareTable(
   if (after !== undefined)
     return await new TableComparison(pair.migrated, before, after, await listStamped(pair.original, before)).run()
   for (const other of added) if ((await new TableComparison(pair.migrated, before, other).run()).length === 0) return []
-  return [{ kind: 'lost', count: rows }]
+  return [{ change: 'gone', count: rows }]
 }
 
 /** Finds nullable columns that have lost their default. Old code that omits such a column from an insert would silently store NULL. */
@@ -251,7 +248,14 @@ function findDroppedDefaults(before: Table, after: Table | undefined): Found[] {
     .filter((one) => !one.isGenerated && isDropped(one))
     .map(({ name }) => `DEFAULT(${name})`)
   if (fields.length === 0) return []
-  return [{ kind: 'constraint', count: fields.length, fields, cause: 'an insert without that column now stores NULL' }]
+  return [{ change: 'default dropped', count: fields.length, fields }]
+}
+
+function findDroppedConstraints(before: Table, after: Table | undefined, observed: Observed): Finding[] {
+  if (after === undefined) return []
+  const names = new Map(before.columns.map((one) => [one.name, findColumn(one, before, after)?.name]))
+  const constraintsOf = ({ columns, unique }: Table) => ({ columns: columns.map(({ name }) => name), unique })
+  return judgeConstraints(constraintsOf(before), constraintsOf(after), observed, (name) => names.get(name) ?? name)
 }
 
 export interface ComparedTable {
@@ -273,11 +277,10 @@ export async function* compareTables(pair: CopyPair, before: readonly Table[], i
     const hasValues = rows > 0 && table.columns.length > 0
     const found = hasValues ? await compareTable(pair, table, rows, findTable(table), added) : []
     const name = titleOf(table)
-    const findings = [...found, ...findDroppedDefaults(table, findTable(table))].map((one): Finding => {
-      const common = { after: 'upgrade', subject: name, unit: 'row', of: rows, halts: true } as const
-      const finding = { ...common, fields: [], examples: [], ...one }
-      return isOfMigrationTool(table) ? excused(finding, 'this is expected in the table of a migration tool') : finding
-    })
+    const common = { after: 'upgrade', subject: name, unit: 'row', count: rows, of: rows } as const
+    const changes = [...found, ...findDroppedDefaults(table, findTable(table))]
+    const judged = changes.map(({ change, ...one }) => judgeChange(change, { ...common, ...one }))
+    const findings = [...judged, ...findDroppedConstraints(table, findTable(table), common)]
     yield { name, rows, findings } satisfies ComparedTable
   }
 }

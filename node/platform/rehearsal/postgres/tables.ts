@@ -20,6 +20,8 @@ export interface Table extends Named {
   columns: Column[]
   /** The numbers of the columns of the primary key. */
   key: number[]
+  /** The names of the columns of the primary key and of each unique index. An expression has the empty name. */
+  unique: string[][]
 }
 
 const COLUMNS = `SELECT attnum AS number, attname AS name, attgenerated <> '' AS "isGenerated",
@@ -28,9 +30,14 @@ const COLUMNS = `SELECT attnum AS number, attname AS name, attgenerated <> '' AS
   FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
 
+const UNIQUE = `SELECT coalesce(json_agg(ARRAY(
+    SELECT coalesce(attname::text, '') FROM unnest((indkey::int2[])[0:indnkeyatts - 1]) number
+    LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum = number ORDER BY 1
+  )), '[]') FROM pg_index WHERE indrelid = c.oid AND indisunique AND indisvalid`
+
 const TABLES = `SELECT c.oid::int8 AS id, n.nspname AS schema, c.relname AS name, c.relkind = 'p' AS "isPartitioned",
     coalesce(pg_partition_root(c.oid)::oid, c.oid)::int8 AS root, ${asJson(COLUMNS)} AS columns,
-    coalesce((SELECT conkey FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'), '{}') AS key
+    coalesce((SELECT conkey FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'), '{}') AS key, (${UNIQUE}) AS "unique"
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.relkind IN ('r', 'p') AND ${IS_USER_SCHEMA} ORDER BY 2, 3`
 

@@ -9,11 +9,12 @@ import { ChangeWatch } from '../../applications/sandbox/change-watch.ts'
 import parkState from '../../applications/sandbox/parked-state.ts'
 import { listLaterWrites } from '../applications/later-writes.ts'
 import type { Outcome } from '../coverage.ts'
+import type { Finding } from '../findings.ts'
 import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
-import { copyChanges } from './changed-copies.ts'
-import { type Inventory, listUnmatched, takeInventory } from './inventory.ts'
+import { type Inventory, listUnmatched, type Reading, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
+import { RealChanges, type RealOutcome, type RealReading, type StatePair } from './real-changes.ts'
 import { findSchemaChanges } from './sqlite-schemas.ts'
 import { type Converted, listWritten, type Written } from './written-values.ts'
 
@@ -23,23 +24,22 @@ export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
   schemas?: Pick<Outcome, 'findings' | 'gaps'>
 }
 
-/** How the states of one rehearsal are read. */
-export interface Reading {
-  /** The only paths that hold data, if the version says so. */
-  data?: readonly string[]
-  scratchTables?: readonly string[] | undefined
-}
-
 /** A state no longer changes once it is first compared, or else it is not compared again. */
 const inventories = new Map<string, Inventory>()
 
-const readState = (state: string, { data, scratchTables }: Reading): Inventory =>
-  takeInventory(state, data, scratchTables)
-
 const inventoryOf = (state: string, reading: Reading): Inventory =>
-  getOrInsert(inventories, state, () => readState(state, reading))
+  getOrInsert(inventories, state, () => takeInventory(state, reading))
 
 const watches = new Map<string, ChangeWatch>()
+
+/** The comparison of a host's real data, by the directory of its old state. */
+const comparisons = new Map<string, { changes: RealChanges; isRelease: boolean; withOriginals?: () => RealChanges }>()
+
+function comparisonOf({ before }: StatePair) {
+  const comparison = comparisons.get(before)
+  if (comparison === undefined) throw new Error('the data has not been compared by this process')
+  return comparison
+}
 
 const INSPECTIONS = {
   async beginWatch(state: string, data: readonly string[]): Promise<null> {
@@ -56,7 +56,7 @@ const INSPECTIONS = {
   },
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
     const before = inventoryOf(snapshot, reading)
-    const after = readState(upgraded, reading)
+    const after = takeInventory(upgraded, reading)
     const { findings, gaps } = compareCounts(before, after)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(
@@ -68,8 +68,27 @@ const INSPECTIONS = {
   compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
-    listWritten(inventoryOf(snapshot, reading), readState(written, reading), converted),
-  copyChanges,
+    listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading), converted),
+  compareReal(states: StatePair, reading: RealReading): RealOutcome {
+    const changes = new RealChanges(states, reading)
+    const isRelease = reading.data !== undefined
+    comparisons.set(states.before, { changes, isRelease })
+    return changes.compare(isRelease ? 'losses' : 'counts')
+  },
+  compareRestored(states: StatePair, restored: string): RealOutcome {
+    const { changes, isRelease } = comparisonOf(states)
+    return changes.withOther(restored).compare(isRelease ? 'losses' : 'values')
+  },
+  keepOriginals(states: StatePair, places: readonly Pick<Finding, 'unit' | 'subject'>[]): null {
+    const comparison = comparisonOf(states)
+    comparison.withOriginals = comparison.changes.keepOriginals(places)
+    return null
+  },
+  compareOriginals(states: StatePair): RealOutcome {
+    const { withOriginals } = comparisonOf(states)
+    if (withOriginals === undefined) throw new Error('the original data was not kept')
+    return withOriginals().compare('losses')
+  },
   listLaterWrites,
   parkState,
   readForm(directory: string): FormResult | null {

@@ -10,7 +10,9 @@ const MODULE = join(import.meta.dirname, `inspection${extname(import.meta.filena
 /** A state could not be read, for example because the memory did not suffice. That says nothing about the version. */
 export class NotInspected extends Error {}
 
-export interface InspectorInit extends Pick<RehearsalPlan, 'snapshot' | 'work' | 'signal'> {
+export interface InspectorInit
+  extends Pick<RehearsalPlan, 'work' | 'signal'>,
+    Partial<Pick<RehearsalPlan, 'snapshot'>> {
   host: Pick<RehearsalPlan['host'], 'warmInspection'>
   /** Further directories, to which the process must not write. @default none */
   readable?: string[]
@@ -36,16 +38,24 @@ export class Inspector implements AsyncDisposable {
   #start(): Promise<InspectingProcess> {
     const { host, snapshot, work, readable } = this.#plan
     // SQLite has to write to a copy in order to recover it.
-    this.#process ??= host.warmInspection(MODULE, [snapshot, work], readable)
+    this.#process ??= host.warmInspection(MODULE, snapshot === undefined ? [work] : [snapshot, work], readable)
     return this.#process
   }
 
   /** @throws NotInspected */
-  async run<Name extends keyof Inspections>(
+  run<Name extends keyof Inspections>(
     name: Name,
     ...args: Parameters<Inspections[Name]>
   ): Promise<Awaited<ReturnType<Inspections[Name]>>> {
-    const { signal } = this.#plan
+    return this.runUntil(this.#plan.signal, name, ...args)
+  }
+
+  /** Like `run`, with a signal of its own. */
+  async runUntil<Name extends keyof Inspections>(
+    signal: AbortSignal | undefined,
+    name: Name,
+    ...args: Parameters<Inspections[Name]>
+  ): Promise<Awaited<ReturnType<Inspections[Name]>>> {
     signal?.throwIfAborted()
     signal?.addEventListener('abort', this.#stop)
     const mayRetry = this.#isUnused
@@ -54,7 +64,7 @@ export class Inspector implements AsyncDisposable {
       return (await (await this.#start()).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
     } catch (cause) {
       await this[Symbol.asyncDispose]()
-      if (mayRetry) return await this.run(name, ...args)
+      if (mayRetry) return await this.runUntil(signal, name, ...args)
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })
     } finally {
       signal?.removeEventListener('abort', this.#stop)

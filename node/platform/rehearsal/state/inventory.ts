@@ -2,7 +2,7 @@
  * Lists the data in a state: the tables of its SQLite databases, the entries of its key-value store by prefix, and its other
  * files. Whatever it leaves out, apart from code, is listed as a gap. The object must not be running.
  */
-import { closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
+import { closeSync, lstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { unlessCode } from '../../../../src/error-codes.ts'
@@ -10,6 +10,7 @@ import { ApplicationPaths } from '../../../../src/upgrade/application/applicatio
 import { RESERVED } from '../../../../src/versions/state-store.ts'
 import { readFully, sha256OfFile } from '../../../base/files/file-contents.ts'
 import { lacksSpace } from '../../../base/os/system-errors.ts'
+import type { RowidRange } from '../../../base/sqlite/changed-rows.ts'
 import { filesOf, STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { fingerprint, RECORD, readRecord } from '../../../library/program/installation-record.ts'
@@ -22,19 +23,40 @@ export interface Collection {
   name: string
   unit: Unit
   count: number
-  /** For a table, the number of values in each column that are not NULL. */
+  /** For a table, the number of values in each column that are neither NULL nor empty, if they were counted. */
   filled: Map<string, number>
-  /** For a table, the sorted columns of its primary key and of each unique index. An expression has the empty name. */
-  unique?: string[][]
 }
 
-export interface Inventory {
+/** How the states of one service are read. */
+export interface Reading {
+  /** The only paths that hold data, if the version says so. */
+  data?: readonly string[] | undefined
+  /** Patterns for the tables to leave out. */
+  scratchTables?: readonly string[] | undefined
+}
+
+/** The part of a state that an inventory reads. What it leaves out must be the same in the state that it is compared with. */
+export interface Selection {
+  listed: ReturnType<typeof listData>
+  /** Any other file is only counted. */
+  isTouched(file: string): boolean
+  /** Returns what SQLite has to open for the database at a path. */
+  locate(path: string): string
+  /** Returns the rows to read, by table. A table that is not listed is read in full. */
+  rangesOf(file: string): ReadonlyMap<string, readonly RowidRange[]> | undefined
+  readsEntries: boolean
+  countsValues: boolean
+}
+
+export interface Inventory extends Pick<Selection, 'locate'> {
   directory: string
   collections: Collection[]
   /** The readable tables of each database. All paths are relative to the object's files. */
   databases: Map<string, CountedTable[]>
   /** The other data files. Each stands for its journals too. */
   files: string[]
+  /** The logs among the paths that the version calls data. */
+  logs: string[]
   gaps: Gap[]
 }
 
@@ -42,7 +64,7 @@ const SQLITE_HEADER = Buffer.from('SQLite format 3\0')
 const SQLITE_READ_ONLY = 8
 const SQLITE_CORRUPT = 11
 /** Installed and compiled code, and the peer's own records. */
-const CODE = /(^|\/)(node_modules|__pycache__)\/|(^|\/)\.upstart|\.pyc$/
+const CODE = /(^|\/)(node_modules|__pycache__)(\/|$)|(^|\/)\.upstart|\.pyc$/
 /** Files that a service creates again, and that a migration therefore need not copy. */
 const DISPOSABLE = /(^|\/)(\.?cache|tmp)\/|\.(pid|lock|tmp)$/
 /** SQLite reads these files together with their database. */
@@ -58,7 +80,7 @@ const PROBED_BYTES = 512
 /** If a store has more prefixes than this, they are probably ids. */
 const MAX_PREFIXES = 1000
 
-const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary files are left out' }
+const TRANSIENT: Why = { cause: 'scope', reason: 'caches, temporary files and the contents of logs are left out' }
 const SCRATCH: Why = { cause: 'scope', reason: 'the service file says so in "scratchTables"' }
 const UNMATCHED: Why = { cause: 'scope', reason: 'no such table was found; check its spelling in "scratchTables"' }
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
@@ -68,7 +90,14 @@ export const UNREADABLE_DATABASE: Why = {
   cause: 'format',
   reason: 'the rehearsal cannot read the database, which may be encrypted'
 }
-export const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
+const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
+
+/** The name of the rowid that a column is least likely to have. */
+export const ROWID = '_rowid_'
+
+/** Returns the gap of a table that exists but could not be read. A table that the migration has damaged counts as lost instead. */
+export const findUnread = ({ gaps }: Inventory, table: string): Gap | undefined =>
+  gaps.find(({ kind, name, reason }) => kind === 'table' && name === table && reason !== DAMAGED.reason)
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
@@ -96,11 +125,17 @@ export function hasSameJournals(was: string, now: string): boolean {
   return describe(was) === describe(now)
 }
 
-/** Opens a database without checkpointing its WAL, so that a migration finds the files as the service left them. */
+/**
+ * Opens a database without checkpointing its WAL, so that a migration finds the files as the service left them.
+ * @param path a path, or the URI of a database that is read without locks
+ */
 export function openCopy(path: string): DatabaseSync {
+  const isUri = path.startsWith('file:')
   const open = (readOnly: boolean): DatabaseSync => {
     const database = new DatabaseSync(path, { readOnly })
     try {
+      // In this mode SQLite builds the index of the WAL in its own memory.
+      if (isUri) database.exec('PRAGMA locking_mode = EXCLUSIVE')
       database.exec('PRAGMA trusted_schema = OFF; SELECT count(*) FROM sqlite_schema')
       return database
     } catch (error) {
@@ -112,7 +147,7 @@ export function openCopy(path: string): DatabaseSync {
     return open(true)
   } catch (error) {
     // Only a writer can roll back the journal of a service that was killed.
-    if (sqliteCodeOf(error) === SQLITE_READ_ONLY) return open(false)
+    if (sqliteCodeOf(error) === SQLITE_READ_ONLY && !isUri) return open(false)
     throw error
   }
 }
@@ -121,9 +156,27 @@ export interface Table {
   name: string
   columns: string[]
   key: string[]
+  /** The rows that are read. @default all */
+  ranges?: readonly RowidRange[] | undefined
 }
 
-export type CountedTable = Table & Collection
+export interface CountedTable extends Table, Collection {
+  /** The database that has the table. */
+  file: string
+  nullable: string[]
+  /** The sorted columns of the primary key and of each unique index. An expression has the empty name. */
+  unique: string[][]
+}
+
+/** Returns the rows that are read, as FROM takes them. An index may need a collation or a function that only the service has. */
+export function rowsOf(schema: 'main' | 'back', { name, ranges }: Table, alias = 'x'): string {
+  const table = `${schema}.${quoted(name)}`
+  if (ranges === undefined) return `${table} ${alias} NOT INDEXED`
+  if (ranges.length === 0) return `(SELECT * FROM ${table} NOT INDEXED WHERE 0) ${alias}`
+  const limits = ranges.map(([after, last]) => `[${after ?? -9e99},${last ?? 9e99}]`)
+  return `(SELECT t.${ROWID} AS ${ROWID}, t.* FROM json_each('[${limits.join()}]') r CROSS JOIN ${table} t NOT INDEXED
+    ON t.${ROWID} > r.value ->> 0 AND t.${ROWID} <= r.value ->> 1) ${alias}`
+}
 
 /** Runs a query that returns one row of counts. */
 export const queryCounts = (database: DatabaseSync, expressions: readonly string[], rest: string): number[] =>
@@ -139,15 +192,21 @@ function listUnique(database: DatabaseSync, { name, key }: Table): string[][] {
   return lists.filter(({ length }) => length > 0).map((columns) => columns.toSorted())
 }
 
-function countRows(database: DatabaseSync, name: string): CountedTable {
-  const all = database.prepare('SELECT name, pk FROM pragma_table_info(?)').all(name) as { name: string; pk: number }[]
+/** An INTEGER PRIMARY KEY is the rowid, unless it has an index. */
+const COLUMNS = `SELECT name, pk, NOT "notnull" AND (pk = 0 OR 'pk' IN (SELECT origin FROM pragma_index_list(:name))) AS isNullable
+  FROM pragma_table_info(:name)`
+
+function countRows(database: DatabaseSync, file: string, name: string, selection: Selection): CountedTable {
+  const all = database.prepare(COLUMNS).all({ name }) as { name: string; pk: number; isNullable: number }[]
   const columns = all.map((one) => one.name)
-  const table = { name, columns, key: all.flatMap((one) => (one.pk > 0 ? [one.name] : [])) }
-  const counts = ['count(*)', ...columns.map((one) => `count(${quoted(one)})`)]
-  // An index may need a collation or a function that only the service has.
-  const [count, ...values] = queryCounts(database, counts, `FROM ${quoted(name)} NOT INDEXED`)
-  const filled = new Map(columns.map((one, at) => [one, values[at]!]))
-  return { ...table, unit: 'row', count: count!, filled, unique: listUnique(database, table) }
+  const key = all.flatMap((one) => (one.pk > 0 ? [one.name] : []))
+  const nullable = all.flatMap((one) => (one.isNullable === 1 ? [one.name] : []))
+  const table = { name, columns, key, ranges: selection.rangesOf(file)?.get(name) }
+  const counted = selection.countsValues ? columns : []
+  const counts = ['count(*)', ...counted.map((one) => `count(nullif(octet_length(${quoted(one)}), 0))`)]
+  const [count, ...values] = queryCounts(database, counts, `FROM ${rowsOf('main', table)}`)
+  const filled = new Map(counted.map((one, at) => [one, values[at]!]))
+  return { ...table, file, nullable, unit: 'row', count: count!, filled, unique: listUnique(database, table) }
 }
 
 /** SQLite ignores the case of a table's name. */
@@ -165,8 +224,14 @@ export function listUnmatched(scratchTables: readonly string[], states: readonly
 }
 
 /** @param gaps receives the views, the triggers, and the tables that are not counted */
-function countTables(path: string, scratchTables: readonly string[], gaps: Gap[]): CountedTable[] {
-  using database = openCopy(path)
+function countTables(
+  root: string,
+  file: string,
+  { scratchTables = [] }: Reading,
+  selection: Selection,
+  gaps: Gap[]
+): CountedTable[] {
+  using database = openCopy(selection.locate(join(root, file)))
   const definitions = "SELECT DISTINCT type FROM sqlite_schema WHERE type IN ('view', 'trigger')"
   for (const { type } of database.prepare(definitions).all())
     gaps.push({ ...ALL_DATA, element: `${type}s`, ...DEFINITION })
@@ -184,7 +249,7 @@ function countTables(path: string, scratchTables: readonly string[], gaps: Gap[]
     try {
       // Full-text tables and R-trees keep their content in these shadow tables.
       if (!isVirtual || shadows.has(`${name}_content`) || shadows.has(`${name}_node`))
-        return [countRows(database, name)]
+        return [countRows(database, file, name, selection)]
       gaps.push({ ...placeOf('row', name), ...NO_CONTENT })
     } catch (error) {
       gaps.push({
@@ -196,9 +261,9 @@ function countTables(path: string, scratchTables: readonly string[], gaps: Gap[]
   })
 }
 
-function countEntries(state: string): Collection[] {
-  if (!isFile(join(state, STATE_FILE))) return []
-  using database = openCopy(join(state, STATE_FILE))
+function countEntries(state: string, { readsEntries, locate }: Selection): Collection[] {
+  if (!readsEntries || !isFile(join(state, STATE_FILE))) return []
+  using database = openCopy(locate(join(state, STATE_FILE)))
   const counts = new Map<string, number>()
   let total = 0
   for (const { key } of database.prepare(`SELECT key FROM entry WHERE ${ownEntries('entry')}`).iterate()) {
@@ -218,9 +283,17 @@ function countEntries(state: string): Collection[] {
 export function* listFiles(
   root: string,
   skip?: (path: string, why: Why) => void,
-  isWanted = (_: string) => true,
-  below = ''
+  isWanted = (_: string) => true
 ): Iterable<string> {
+  for (const [path] of walkFiles(root, skip, isWanted, '')) yield path
+}
+
+function* walkFiles(
+  root: string,
+  skip: ((path: string, why: Why) => void) | undefined,
+  isWanted: (path: string) => boolean,
+  below: string
+): Iterable<[string, Stats]> {
   if (lstatSync(join(root, below), { throwIfNoEntry: false })?.isDirectory() !== true) return
   for (const entry of readdirSync(join(root, below), { withFileTypes: true })) {
     const path = join(below, entry.name)
@@ -228,14 +301,26 @@ export function* listFiles(
     try {
       // A name that is not valid UTF-8 cannot be found again, and neither can a journal that SQLite has just rolled back.
       const status = lstatSync(join(root, path), { throwIfNoEntry: false })
-      if (status?.isDirectory() === true) yield* listFiles(root, skip, isWanted, path)
-      else if (status?.isFile() === true) yield path
+      if (status?.isDirectory() === true) yield* walkFiles(root, skip, isWanted, path)
+      else if (status?.isFile() === true) yield [path, status]
       else if (!entry.isSocket() && !entry.isFIFO() && !JOURNAL.test(path)) skip?.(path, IRREGULAR)
     } catch (error) {
       if (skip === undefined) throw error
       skip(entry.isDirectory() ? `${path}/` : path, explainError(error))
     }
   }
+}
+
+/** Lists the files that may hold data, and what could not be listed. @param data the only paths that hold data, if the version says so */
+export function listData(
+  root: string,
+  data?: readonly string[]
+): { files: Map<string, Stats>; skipped: [string, Why][] } {
+  const paths = data && new ApplicationPaths({ data, scratch: [] })
+  const isData = (path: string): boolean => paths === undefined || paths.isData(path) || paths.containsData(path)
+  const skipped: [string, Why][] = []
+  const skip = (path: string, why: Why): void => void skipped.push([path, why])
+  return { files: new Map(walkFiles(root, skip, (path) => isData(path) && !CODE.test(path), '')), skipped }
 }
 
 function readStart(path: string, length: number): Buffer {
@@ -259,41 +344,42 @@ function isMessageLog(root: string, file: string): boolean {
   return !start.includes(0) || start.every((byte) => byte === 0)
 }
 
+type SortedFiles = Pick<Inventory, 'databases' | 'files' | 'logs' | 'gaps'> & { untouched: string[] }
+
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
-function sortFiles(
-  root: string,
-  data: readonly string[] | undefined,
-  scratchTables: readonly string[]
-): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
-  const databases = new Map<string, CountedTable[]>()
-  const files = [] as string[]
-  const gaps = [] as Gap[]
+function sortFiles(root: string, reading: Reading, selection: Selection): SortedFiles {
+  const sorted: SortedFiles = { databases: new Map(), files: [], logs: [], gaps: [], untouched: [] }
   const shipped = isFile(join(root, RECORD)) ? readRecord(root).files : {}
   const skipped = new Map<string, Gap>()
   const skip = (file: string, why: Why): void => {
-    if (CODE.test(file) || (why === IRREGULAR && Object.hasOwn(shipped, file))) return
+    if (why === IRREGULAR && Object.hasOwn(shipped, file)) return
     skipped.set(`${why.reason} ${groupOf(file)}`, { ...placeOf('file', groupOf(file)), ...why })
   }
-  const paths = data && new ApplicationPaths({ data, scratch: [] })
-  const isWanted = paths && ((path: string) => paths.isData(path) || paths.containsData(path))
-  for (const file of listFiles(root, skip, isWanted)) {
+  const sort = (file: string): void => {
     const path = join(root, file)
+    const isShipped = Object.hasOwn(shipped, file)
+    if (JOURNAL.test(file) && selection.listed.files.has(file.replace(JOURNAL, ''))) return
+    if (JOURNAL.test(file) || DISPOSABLE.test(file)) return isShipped ? undefined : skip(file, TRANSIENT)
+    if (!selection.isTouched(file)) return isShipped ? undefined : void sorted.untouched.push(file)
+    if (isShipped && shipped[file] === fingerprint(path) && listJournals(path).length === 0) return
+    if (isMessageLog(root, file)) {
+      // A hand-written migration need not copy the logs.
+      if (reading.data !== undefined) sorted.logs.push(file)
+      skip(file, TRANSIENT)
+    } else if (isDatabase(path)) sorted.databases.set(file, countTables(root, file, reading, selection, sorted.gaps))
+    else sorted.files.push(file)
+  }
+  for (const [file, why] of selection.listed.skipped) skip(file, why)
+  for (const file of selection.listed.files.keys()) {
     try {
-      if (CODE.test(file)) continue
-      const isAsShipped = Object.hasOwn(shipped, file) && shipped[file] === fingerprint(path)
-      if (isAsShipped && listJournals(path).length === 0) continue
-      const owner = path.replace(JOURNAL, '')
-      if (owner !== path && isFile(owner)) continue
-      if (owner !== path || DISPOSABLE.test(file) || isMessageLog(root, file)) skip(file, TRANSIENT)
-      else if (isDatabase(path)) databases.set(file, countTables(path, scratchTables, gaps))
-      else files.push(file)
+      sort(file)
     } catch (error) {
       // Otherwise the tables of a database that SQLite had no room to recover would count as lost.
       if (lacksSpace(error)) throw error
       skip(file, explainError(error))
     }
   }
-  return { databases, files, gaps: [...gaps, ...skipped.values()] }
+  return { ...sorted, gaps: [...sorted.gaps, ...skipped.values()] }
 }
 
 /** Adds up the tables that have the same name in several databases. */
@@ -302,22 +388,27 @@ function sumTables(tables: readonly Collection[]): Collection {
   for (const [column, count] of tables.flatMap((one) => [...one.filled]))
     filled.set(column, (filled.get(column) ?? 0) + count)
   const count = tables.reduce((sum, one) => sum + one.count, 0)
-  return { ...tables[0]!, count, filled, unique: tables.flatMap((one) => one.unique!) }
+  return { name: tables[0]!.name, unit: 'row', count, filled }
 }
 
-/**
- * @param data the only paths that hold data, if the version says so
- * @param scratchTables patterns for the tables to leave out
- */
+const selectAll = (directory: string, { data }: Reading): Selection => ({
+  listed: listData(objectFiles(directory), data),
+  isTouched: () => true,
+  locate: (path) => path,
+  rangesOf: () => undefined,
+  readsEntries: true,
+  countsValues: true
+})
+
 export function takeInventory(
   directory: string,
-  data?: readonly string[],
-  scratchTables: readonly string[] = []
+  reading: Reading = {},
+  selection = selectAll(directory, reading)
 ): Inventory {
-  const { databases, files, gaps } = sortFiles(objectFiles(directory), data, scratchTables)
+  const { databases, files, logs, gaps, untouched } = sortFiles(objectFiles(directory), reading, selection)
   const collections: Collection[] = []
   try {
-    collections.push(...countEntries(directory))
+    collections.push(...countEntries(directory, selection))
   } catch (error) {
     if (lacksSpace(error)) throw error
     gaps.push({
@@ -329,7 +420,7 @@ export function takeInventory(
   }
   for (const tables of Map.groupBy([...databases.values()].flat(), ({ name }) => name).values())
     collections.push(sumTables(tables))
-  for (const [name, { length }] of Map.groupBy(files, groupOf))
+  for (const [name, { length }] of Map.groupBy([...files, ...logs, ...untouched], groupOf))
     collections.push({ name, unit: 'file', count: length, filled: new Map() })
-  return { directory, collections, databases, files, gaps }
+  return { directory, collections, databases, files, logs, gaps, locate: selection.locate }
 }

@@ -3,11 +3,11 @@
  * as "posts[].title". A checksum covers the values and their exact locations, so the order of a list matters, and that of keys does not.
  */
 import { hash } from 'node:crypto'
-import { closeSync, openSync } from 'node:fs'
+import { closeSync, openSync, readFileSync, statSync } from 'node:fs'
 import { hasCode } from '../../../../src/error-codes.ts'
 import { withoutId } from '../../../../src/overlay/protocol/route-window.ts'
 import { readFully } from '../../../base/files/file-contents.ts'
-import { parseJson, ROOT, roundedKey, scalarKey } from '../responses/fields.ts'
+import { changedPaths, isRecord, parseJson, ROOT, roundedKey, scalarKey } from '../responses/fields.ts'
 import { isComputed } from '../responses/numbers.ts'
 
 const CHUNK_BYTES = 64 * 1024
@@ -16,6 +16,8 @@ const MAX_PATHS = 10_000
 /** Matches a number or a keyword, or else any one character. It is bounded, because the file may not be JSON at all. */
 const TOKEN = /[ \t\r\n]*([\w.+-]{1,4096}|[^ \t\r\n]|$)/y
 const CHECKSUM_DIGITS = 13
+/** A checksum cannot tell an added item from a changed one. Files up to this size are parsed for that. */
+const MAX_PARSED_BYTES = 16 * 1024 * 1024
 
 /** Reads the tokens of a file. It keeps only the current token and the rest of the current chunk. */
 class Tokens implements Disposable {
@@ -156,10 +158,33 @@ export function readChecksums(file: string, original?: Checksums, encoding?: str
   }
 }
 
-/** Returns the paths that differ, or undefined if the first file is not JSON. The second file may have additional fields. */
-export function compareJsonFiles(before: string, after: string): string[] | undefined {
+/** Whether a value has all of an older one's values. Objects may have further keys, lists further items, and blanks may be filled. */
+export function keepsJson(was: unknown, now: unknown): boolean {
+  if (was === now || was === null || was === '') return true
+  if (!isRecord(was)) return changedPaths(was, now, false).length === 0
+  if (!isRecord(now) || Array.isArray(was) !== Array.isArray(now)) return false
+  if (!Array.isArray(was) || !Array.isArray(now)) return Object.keys(was).every((key) => keepsJson(was[key], now[key]))
+  let found = 0
+  for (const item of now) if (found < was.length && keepsJson(was[found], item)) found += 1
+  return found === was.length
+}
+
+function hasOnlyGrown(before: string, after: string): boolean {
+  if ([before, after].some((path) => statSync(path).size > MAX_PARSED_BYTES)) return false
+  // Replacement characters would make different letters look equal.
+  const [was, now] = [before, after].map((path) => parseJson(readFileSync(path, 'latin1')))
+  return was !== undefined && keepsJson(was, now)
+}
+
+/**
+ * Returns the paths that differ, or undefined if the first file is not JSON. The second file may have additional fields.
+ * @param mayGrow whether it may have additional items too
+ */
+export function compareJsonFiles(before: string, after: string, mayGrow = false): string[] | undefined {
   const was = readChecksums(before)
   if (was === undefined) return undefined
   const now = readChecksums(after, was)
-  return now === undefined ? [ROOT] : [...was.keys()].filter((path) => !isSame(was.get(path)!, now.get(path)))
+  if (now === undefined) return [ROOT]
+  const paths = [...was.keys()].filter((path) => !isSame(was.get(path)!, now.get(path)))
+  return paths.length > 0 && mayGrow && hasOnlyGrown(before, after) ? [] : paths
 }

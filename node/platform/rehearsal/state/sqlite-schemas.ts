@@ -9,7 +9,7 @@ import { comparePlace, joinOutcomes, type Outcome, placeOf } from '../coverage.t
 import type { Finding } from '../findings.ts'
 import { describeRequired, findTightened, findVanished, listNewRequired, type Relation } from '../schema-changes.ts'
 import { groupOf, type Inventory, objectFiles, openCopy } from './inventory.ts'
-import { isBookkeeping } from './losses.ts'
+import { isBookkeeping } from './loss-table.ts'
 
 /** SQLite ignores the case of names. */
 const RELATIONS = `SELECT lower(name) AS name FROM pragma_table_list

@@ -206,8 +206,13 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   ],
   ['changed values next to an unchanged encrypted database', { read: DOUBLED, migrate: '', encrypted: '' }, [], 1],
   ['filled blanks', { migrate: "UPDATE orders SET note = 'none' WHERE note IS NULL" }, []],
-  ['a dropped constraint', { migrate: 'DROP INDEX tokens' }, [], 1],
-  ['overwritten values', { migrate: "UPDATE orders SET note = 'none'" }, ['rollback-changed:table:orders:note']],
+  ['a dropped constraint', { migrate: 'DROP INDEX tokens' }, ['constraint:table:orders:UNIQUE_token_']],
+  [
+    'values that only the reverse migration overwrites',
+    { migrate: '', revert: "UPDATE orders SET note = 'none'" },
+    ['rollback-changed:table:orders:note']
+  ],
+  ['overwritten values', { migrate: "UPDATE orders SET note = 'none'" }, ['changed:table:orders:note']],
   ['an emptied scratch table', { migrate: 'DELETE FROM stock', scratchTables: ['Sto*'] }, []],
   [
     'changed values after such a migration',
@@ -243,7 +248,7 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   [
     'a column that is dropped and added under another name',
     { migrate: 'ALTER TABLE orders DROP note; ALTER TABLE orders ADD remark' },
-    ['rollback-changed:table:orders:note'],
+    ['changed:table:orders:note'],
     1
   ],
   ['a renamed column that the old code does not use', { migrate: 'ALTER TABLE orders RENAME note TO remark' }, [], 1],
@@ -394,7 +399,7 @@ describe('Q40 the verdict on a release from a service file', function () {
       [{ migrate: 'DELETE FROM stock' }, 'lost:table:stock', 'replaying requests on the new version'],
       [
         { migrate: "UPDATE orders SET note = 'none'" },
-        'rollback-changed:table:orders:note',
+        'changed:table:orders:note',
         'replaying requests after the rollback'
       ]
     ]

@@ -43,7 +43,7 @@ export const EVERYDAY: Record<string, Release> = {
       ['views.py', '"price", "stock")', '"price")']
     ],
     migration: 'migrations.RemoveField("product", "stock")',
-    halts: ['rollback-changed:table:shop_product:stock', 'no-rollback', 'response:GET:/api/products']
+    halts: ['changed:table:shop_product:stock', 'no-rollback', 'response:GET:/api/products']
   },
   'a tax in the export': {
     edits: [['views.py', '"total": one.total()', '"total": one.total() * 119 / 100']],

@@ -59,7 +59,7 @@ describe('L55: hosts without a sandbox', function () {
     app.commit('Add a flag', { 'migrations/002.sql': 'ALTER TABLE notes ADD done INTEGER DEFAULT 0' })
     const said = await site.upstart('deploy notes')
     assert.match(said, /warning: without a sandbox on a \S+, b \S+, the responses of Notes.* install bubblewrap/)
-    assert.match(said, /checked: a comparison of the migrated data on \w+ \(3 rows, without the rollback\)/)
+    assert.match(said, /checked: a comparison of the migrated data on \w+ \(1 row, 1 file, without the rollback\)/)
     assert.match(said, /not checked: .*responses of Notes, the rollback and migrations at the start/)
   })
 

@@ -33,4 +33,12 @@ describe('the columns of a rehearsed PostgreSQL table', function () {
     assert.deepEqual(await listHalting('ALTER TABLE users ALTER plan DROP DEFAULT, ALTER queue DROP DEFAULT'), [
       'constraint DEFAULT(plan)'
     ]))
+
+  it('Q43: a lost primary key halts, unless a unique index replaces it', async () => {
+    const drop = 'ALTER TABLE users DROP CONSTRAINT users_pkey; ALTER TABLE users RENAME id TO number'
+    assert.deepEqual(await listHalting(drop), ['constraint UNIQUE(id)', 'vanished id'])
+    assert.deepEqual(await listHalting(`${drop}; CREATE UNIQUE INDEX ON users (number) INCLUDE (plan)`), [
+      'vanished id'
+    ])
+  })
 })

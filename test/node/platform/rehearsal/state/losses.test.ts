@@ -257,12 +257,13 @@ describe('the comparison of stored data', () => {
     assert.deepEqual(listGaps({ 'app.sqlite': '\x01other' }), [`app.sqlite ${because}`])
   })
 
-  it('says which unreadable files were emptied', () => {
+  it('halts for the unreadable files that were emptied, and only notes the others', () => {
     const pages = (...texts: string[]) =>
       state({ files: Object.fromEntries(texts.map((one, at) => [`pages/${at}`, one])) })
-    const [finding] = restored(pages('a', 'b', 'c', 'd', ''), pages('x', 'x', 'x', '', ''))
-    assert.match(summarize(finding!), /4 of 5 files changed .* \(1 file emptied\)/)
-    assert.deepEqual([finding!.halts, finding!.examples[0]], [false, 'the file pages/3 was emptied'])
+    const [rewritten, emptied] = restored(pages('a', 'b', 'c', 'd', ''), pages('x', 'x', 'x', '', ''))
+    assert.deepEqual([rewritten!.halts, rewritten!.count], [false, 3])
+    assert.match(summarize(emptied!), /1 of 5 files changed .* \(1 file emptied\)/)
+    assert.deepEqual([emptied!.halts, emptied!.examples], [true, ['the file pages/3 was emptied']])
   })
 
   it('halts for an emptied JSON file', () => {
@@ -289,7 +290,7 @@ describe('the comparison of stored data', () => {
           entries: { 'a/1': Number(number) },
           files: { 'a.json': number }
         })
-      const all = ['changed keyed 1 n json', 'changed plain 1 n', 'changed a/ 1', 'changed a.json 1']
+      const all = ['changed keyed 1 n', 'changed keyed 1 json', 'changed plain 1 n', 'changed a/ 1', 'changed a.json 1']
       assert.deepEqual(brief(restored(storing(was), storing(now))), isChanged ? all : [])
     })
 
@@ -302,9 +303,9 @@ describe('the comparison of stored data', () => {
 
   it('does not let a named field stand for entries that have changed as a whole', () => {
     const before = state({ entries: { 'a/1': { due: 1 }, 'a/2': 5 } })
-    const [finding] = restored(before, state({ entries: { 'a/1': { due: 2 }, 'a/2': 6 } }))
-    assert.deepEqual(finding!.fields, ['due', '$'])
-    assert.equal(applyDeclarations(finding!, { changes: [], loses: ['a/ due'] }).halts, true)
+    const findings = restored(before, state({ entries: { 'a/1': { due: 2 }, 'a/2': 6 } }))
+    const open = findings.map((one) => applyDeclarations(one, { changes: [], loses: ['a/ due'] }))
+    assert.deepEqual([brief(findings), brief(open)], [['changed a/ 1 due', 'changed a/ 1'], ['changed a/ 1']])
   })
 
   it('lists views and triggers as not compared, if a database has any', () => {

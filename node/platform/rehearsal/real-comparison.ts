@@ -1,0 +1,171 @@
+/**
+ * Compares a host's real data after a migration and the first start with its old data, for every kind of service (SPEC L55). It runs
+ * none of the service's code, so it needs no sandbox.
+ */
+import { errorMessage } from '../../../src/error-codes.ts'
+import type { RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
+import { ALL_DATA, describeGaps, explainError, findObstacle, type Outcome, partition, type Why } from './coverage.ts'
+import { applyDeclarations, type Finding, mergeFindings, type OwnChange, worstFirst } from './findings.ts'
+import { OutcomeMask } from './outcome-mask.ts'
+import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
+import { Inspector, type InspectorInit } from './state/inspector.ts'
+import { confirmLosses, excuseDeclaredGap, findExplanation } from './state/losses.ts'
+import type { RealOutcome, StatePair } from './state/real-changes.ts'
+
+const AT_LIMIT: Why = { cause: 'time', reason: 'the comparison reached its time limit' }
+const NOTHING: RealOutcome = { findings: [], compared: [], gaps: [], totals: { rows: 0, entries: 0, files: 0 } }
+
+const explainFailure = (error: unknown): Why => ({ cause: explainError(error).cause, reason: 'the comparison failed' })
+
+export interface ComparisonPlan extends Pick<InspectorInit, 'host'> {
+  /** The directories of both attempts. They are only read, and no process may write to them during a comparison. */
+  states: StatePair
+  /** An empty directory for copies. The caller deletes it. */
+  work: string
+  /** A release from a service file converts its data in place, so its values are compared. Other data is counted. */
+  declared: RehearsalSettings
+  /** Whether the version has a form, which checks each entry itself. @default false */
+  isConverted?: boolean | undefined
+  /** The directories with the code of both versions. Only the names that occur there are published. */
+  code: readonly string[]
+  /** The disk space that has to remain free. */
+  reserveBytes: number
+}
+
+export interface ComparisonOptions {
+  /** Stops the comparison, whose report then has an obstacle. */
+  signal: AbortSignal
+  /** What the old version changes by merely starting. @default nothing */
+  ownChanges?: readonly OwnChange[] | undefined
+  /**
+   * Runs the reverse migration from the new state into a directory below `work`, and returns that directory. It is called only if
+   * something seems to be lost. What it restores is no loss.
+   * @default the version has no reverse migration
+   */
+  roundTrip?: (() => Promise<string>) | undefined
+}
+
+/** Holds one inspecting process, from `warm` or the first comparison until it is disposed. */
+export class RealComparison implements AsyncDisposable {
+  readonly #plan: ComparisonPlan
+  readonly #inspector: Inspector
+  readonly #mask: OutcomeMask
+  /** The last comparison, with its real names, and before anything is excused. */
+  #observed = NOTHING
+  #failure: Leg['failure'] = null
+  #ownChanges: readonly OwnChange[] = []
+
+  constructor(plan: ComparisonPlan) {
+    const { host, work, states, code } = plan
+    this.#plan = plan
+    this.#inspector = new Inspector({ host, work, readable: [states.before, states.after] })
+    this.#mask = new OutcomeMask(code)
+  }
+
+  /** Starts the inspecting process in the background, so that the service does not have to wait for it later. */
+  warm(): void {
+    this.#inspector.warm()
+  }
+
+  /** Whatever keeps the data from being compared becomes the obstacle of the report. */
+  async compare({ signal, ownChanges = [], roundTrip }: ComparisonOptions): Promise<RehearsalReport> {
+    const { states, work, declared, isConverted = false, reserveBytes } = this.#plan
+    const { data, scratchTables } = declared.release ?? {}
+    const reading = { data, scratchTables, isConverted, work, reserveBytes }
+    this.#ownChanges = ownChanges
+    this.#failure = null
+    try {
+      this.#observed = await this.#inspector.runUntil(signal, 'compareReal', states, reading)
+      const mayBeRestored = this.#listLosses().some(({ kind }) => kind !== 'constraint')
+      if (mayBeRestored && roundTrip !== undefined) await this.#tryRoundTrip(signal, roundTrip)
+    } catch (error) {
+      this.#observed = { ...NOTHING, gaps: [{ ...ALL_DATA, ...(signal.aborted ? AT_LIMIT : explainFailure(error)) }] }
+      if (!signal.aborted) this.#failure = { step: 'comparison of the data', reason: errorMessage(error), said: [] }
+    }
+    return await this.#report()
+  }
+
+  /** Copies the old data that seems to be lost, before the old version starts on it again. @throws NotInspected */
+  async keepOriginals(signal: AbortSignal): Promise<void> {
+    const places = this.#listLosses().map(({ unit, subject }) => ({ unit, subject }))
+    await this.#inspector.runUntil(signal, 'keepOriginals', this.#plan.states, places)
+  }
+
+  /**
+   * Finds what the old version has changed by starting, since `keepOriginals`, and judges the last comparison again.
+   * @throws NotInspected
+   */
+  async learnOwnChanges(signal: AbortSignal): Promise<{ ownChanges: OwnChange[]; report: RehearsalReport }> {
+    const { findings } = await this.#inspector.runUntil(signal, 'compareOriginals', this.#plan.states)
+    const ownChanges = this.#listLosses().flatMap((loss): OwnChange[] => {
+      const { kind, unit, subject, fields, of } = loss
+      // Only the files that had changed were copied, so the copy does not show how many there are.
+      const own = findExplanation(
+        loss,
+        findings.map((one) => ({ ...one, of }))
+      )
+      return own === undefined
+        ? []
+        : [{ kind, unit, subject, fields, count: own.count, of, ...(own.emptied && { emptied: own.emptied }) }]
+    })
+    this.#ownChanges = [...ownChanges, ...this.#ownChanges]
+    return { ownChanges, report: await this.#report() }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#inspector[Symbol.asyncDispose]()
+  }
+
+  async #tryRoundTrip(signal: AbortSignal, roundTrip: () => Promise<string>): Promise<void> {
+    let directory: string
+    try {
+      directory = await roundTrip()
+    } catch (error) {
+      signal.throwIfAborted()
+      // Nothing has shown that the data can be restored, so the losses stand.
+      this.#failure = { step: 'reverse migration', reason: errorMessage(error), said: [] }
+      return
+    }
+    const restored: Outcome = await this.#inspector.runUntil(signal, 'compareRestored', this.#plan.states, directory)
+    // What only the rollback would lose is a matter for the rehearsal.
+    const findings = confirmLosses(this.#observed.findings, restored)
+    this.#observed = { ...this.#observed, findings }
+  }
+
+  #judge(): Finding[] {
+    const unexplained = this.#observed.findings.filter((one) => findExplanation(one, this.#ownChanges) === undefined)
+    return unexplained.map((one) => applyDeclarations(one, this.#plan.declared))
+  }
+
+  #listLosses(): Finding[] {
+    return this.#judge().filter(({ halts }) => halts)
+  }
+
+  async #report(): Promise<RehearsalReport> {
+    const { findings, gaps, totals } = this.#observed
+    // The equal places are left out, because they are not published, and masking a name requires a search of the code.
+    const outcome = await this.#mask.apply({
+      findings: this.#judge(),
+      compared: [],
+      gaps: gaps.map((gap) => excuseDeclaredGap(gap, this.#plan.declared))
+    })
+    const coverage = partition(outcome)
+    const requests = { reads: 0, writes: 0, refusedReads: 0, refusedWrites: 0 }
+    return {
+      findings: mergeFindings(outcome.findings).sort(worstFirst),
+      coverage,
+      obstacle: findObstacle(coverage),
+      isDataChanged: true,
+      ownChanges: findings.flatMap((one) => findExplanation(one, this.#ownChanges) ?? []),
+      compared: { ...requests, ...totals, converted: 0, rollback: false },
+      skipped: describeGaps(coverage.notCompared),
+      ignored: [],
+      lacking: [],
+      collections: [],
+      converted: null,
+      oldFailure: null,
+      upgrade: { ...emptyLeg(), failure: this.#failure },
+      rollback: null
+    }
+  }
+}

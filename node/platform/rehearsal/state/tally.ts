@@ -1,0 +1,71 @@
+/** Collects the entries or files that differ, without keeping more than a few examples. */
+import { getOrInsert } from '../../../../src/caches.ts'
+import { explainError, type Outcome, placeOf, type Why } from '../coverage.ts'
+import { type Finding, MAX_EXAMPLES, type Unit } from '../findings.ts'
+import type { Gap } from '../report.ts'
+import { namedPaths, ROOT } from '../responses/fields.ts'
+import type { Inventory } from './inventory.ts'
+import { type Change, judgeChange } from './loss-table.ts'
+
+/** Beyond this many findings, the paths are probably ids. Further paths count as the value as a whole. */
+const MAX_FINDINGS = 200
+
+export class Tally {
+  readonly #findings = new Map<string, Finding>()
+  readonly #gaps = new Map<string, Gap>()
+  readonly #sizes: ReadonlyMap<string, number>
+  readonly #unit: Unit
+
+  constructor({ collections }: Inventory, unit: Unit) {
+    this.#sizes = new Map(collections.flatMap((one) => (one.unit === unit ? [[one.name, one.count]] : [])))
+    this.#unit = unit
+  }
+
+  /** The outcome, once every entry or file has been visited. */
+  get outcome(): Outcome {
+    const compared = [...this.#sizes.keys()].map((name) => placeOf(this.#unit, name))
+    return { findings: [...this.#findings.values()], compared, gaps: [...this.#gaps.values()] }
+  }
+
+  skip(group: string, why: Why & Pick<Gap, 'element'>): void {
+    const name = this.#sizes.has(group) ? group : ''
+    this.#gaps.set(`${why.reason} ${name}`, { ...placeOf(this.#unit, name), ...why })
+  }
+
+  /** Compares one entry or file, so that an error does not affect the others. */
+  attempt(group: string, compare: () => void): void {
+    try {
+      compare()
+    } catch (error) {
+      this.skip(group, explainError(error))
+    }
+  }
+
+  /** Each path has a finding of its own, so that its id does not depend on what else differs on this host. */
+  add(change: Change, group: string, example: () => string, paths: readonly string[] = []): void {
+    const named = namedPaths(paths)
+    const findings = (named.length === 0 ? [ROOT] : named).map((path) => this.#findingOf(change, group, path))
+    for (const finding of new Set(findings)) {
+      finding.count += 1
+      if (finding.examples.length < MAX_EXAMPLES) finding.examples.push(example())
+    }
+  }
+
+  addEmptied(group: string, file: string): void {
+    this.add('overwritten', group, () => `the file ${file} was emptied`)
+    const finding = this.#findingOf('overwritten', group, ROOT)
+    finding.emptied = (finding.emptied ?? 0) + 1
+  }
+
+  #findingOf(change: Change, group: string, path: string): Finding {
+    // A store with too many prefixes has a single collection.
+    const subject = this.#unit === 'file' || this.#sizes.has(group) ? group : ''
+    const key = [change, subject, path].join('\n')
+    const isFull = this.#findings.size >= MAX_FINDINGS && !this.#findings.has(key)
+    if (isFull && path !== ROOT) return this.#findingOf(change, group, ROOT)
+    const observed = { subject, unit: this.#unit, count: 0, of: this.#sizes.get(subject) ?? 0 }
+    return getOrInsert(this.#findings, key, () =>
+      judgeChange(change, { ...observed, fields: path === ROOT ? [] : [path] })
+    )
+  }
+}

@@ -1,0 +1,369 @@
+/** SPEC L55: what halts a host that compares its real data, and what must not. */
+import assert from 'node:assert/strict'
+import {
+  appendFileSync,
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  utimesSync,
+  writeFileSync
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { setTimeout as delay } from 'node:timers/promises'
+import { gzipSync } from 'node:zlib'
+import { ObjectState } from '../../../../node/base/sqlite/object-state.ts'
+import { writeMigration } from '../../../../node/platform/applications/sandbox/application-record.ts'
+import { findingId, listWiderIds } from '../../../../node/platform/rehearsal/findings.ts'
+import {
+  type ComparisonOptions,
+  type ComparisonPlan,
+  RealComparison
+} from '../../../../node/platform/rehearsal/real-comparison.ts'
+import type { RehearsalReport } from '../../../../node/platform/rehearsal/report.ts'
+import inspect from '../../../../node/platform/rehearsal/state/inspection.ts'
+import { objectFiles } from '../../../../node/platform/rehearsal/state/inventory.ts'
+
+const DATA = ['shop.db', 'other.db', 'uploads', 'orders', 'logs']
+const RELEASE = { data: DATA, scratchTables: ['cache'], strict: false, hasAdapter: false }
+const HAND_WRITTEN = { declared: { changes: [], loses: [] } }
+const SCHEMA = `PRAGMA journal_mode = WAL;
+  CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT, zip INTEGER, extra TEXT);
+  INSERT INTO notes VALUES (1, 'milk', 89073, '{"tags":["a"]}'), (2, 'plants', NULL, NULL);
+  CREATE TABLE seats (seat TEXT UNIQUE, buyer TEXT); INSERT INTO seats VALUES ('A1', 'ann'), ('A2', NULL);
+  CREATE TABLE immigration (name); INSERT INTO immigration VALUES ('ann');
+  CREATE TABLE sessions (id INTEGER PRIMARY KEY); INSERT INTO sessions VALUES (1), (2), (3), (4);
+  CREATE TABLE cache (value TEXT); INSERT INTO cache VALUES ('old')`
+const FILES = {
+  'uploads/a.json': '{"total":1,"items":[1,2]}',
+  'uploads/b.png': '\x89PNG',
+  'orders/open.csv': 'name,currency\nann,EUR\nbob,EUR\n',
+  'logs/payments.log': 'paid\n',
+  'logs/payments.log.1': 'paid earlier\n',
+  'logs/access.log': 'GET\n'
+}
+const MANY_ROWS = `CREATE TABLE events (id INTEGER PRIMARY KEY, text TEXT);
+  WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) INSERT INTO events SELECT i, 'event ' || i FROM n`
+/** The clock of a file system advances at least this often. */
+const TICK_MS = 12
+const NEVER = new AbortController().signal
+
+/** A string is SQL. A function gets the paths of the object's files. */
+type Step = string | ((at: (file: string) => string, state: string) => void)
+
+const hostWith = (run: typeof inspect) =>
+  ({
+    warmInspection: async () => ({
+      run: async (...args: Parameters<typeof inspect>) => run(...args),
+      kill: async () => {}
+    })
+  }) as unknown as ComparisonPlan['host']
+
+function apply(state: string, step: Step): void {
+  const at = (file: string): string => join(objectFiles(state), file)
+  if (typeof step !== 'string') return step(at, state)
+  using database = new DatabaseSync(at('shop.db'))
+  database.exec(`PRAGMA synchronous = OFF; ${step}`)
+}
+
+const write =
+  (file: string, contents: string): Step =>
+  (at) =>
+    writeFileSync(at(file), contents)
+
+const rebuild = (table: string, columns: string): string =>
+  `CREATE TABLE fresh (${columns}); INSERT INTO fresh SELECT * FROM ${table}; DROP TABLE ${table}; ALTER TABLE fresh RENAME TO ${table}`
+
+const store =
+  (entries: Record<string, number>): Step =>
+  (_, state) => {
+    using object = new ObjectState(state, { bulk: true })
+    for (const key of ['loan/a', 'loan/b', 'all', 'debt/a', 'debt/b']) object.space('object').delete(key)
+    for (const [key, value] of Object.entries(entries)) object.space('object').put(key, value)
+    object.close()
+  }
+
+const listHalting = ({ findings }: RehearsalReport): string[] =>
+  findings.flatMap((one) =>
+    one.halts ? [`${findingId('Shop', one).split('@')[0]!.slice(5)} ${one.count}/${one.of}`] : []
+  )
+
+const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
+  ['a deleted row', 'DELETE FROM notes WHERE id = 1', ['lost:table:notes 1/2']],
+  ['a dropped table', 'DROP TABLE notes', ['lost:table:notes 2/2']],
+  ['a table whose name only ends like that of a tool', 'DELETE FROM immigration', ['lost:table:immigration 1/1']],
+  ['overwritten values', "UPDATE notes SET text = 'unknown'", ['changed:table:notes:text 2/2']],
+  [
+    'emptied values',
+    "UPDATE notes SET text = '', zip = NULL",
+    ['changed:table:notes:text 2/2', 'changed:table:notes:zip 1/2']
+  ],
+  ['a dropped column', 'ALTER TABLE notes DROP text', ['changed:table:notes:text 2/2']],
+  [
+    'a column that is replaced without a write to its rows',
+    'ALTER TABLE notes RENAME text TO former; ALTER TABLE notes ADD text TEXT',
+    ['changed:table:notes:text 2/2']
+  ],
+  ['an item that JSON has lost', `UPDATE notes SET extra = '{"tags":[]}'`, ['changed:table:notes:extra 1/2']],
+  ['a forgotten UNIQUE', rebuild('seats', 'seat TEXT, buyer TEXT'), ['constraint:table:seats:UNIQUE_seat_ 2/2']],
+  [
+    'a UNIQUE that has moved to another column',
+    rebuild('seats', 'seat TEXT, buyer TEXT UNIQUE'),
+    ['constraint:table:seats:UNIQUE_seat_ 2/2']
+  ],
+  [
+    'a UNIQUE that now includes another column',
+    rebuild('seats', 'seat TEXT, buyer TEXT, UNIQUE (seat, buyer)'),
+    ['constraint:table:seats:UNIQUE_seat_ 2/2']
+  ],
+  [
+    'a UNIQUE that is lost in a rename',
+    rebuild('seats', 'place TEXT, buyer TEXT'),
+    ['constraint:table:seats:UNIQUE_seat_ 2/2']
+  ],
+  ['a forgotten primary key', rebuild('sessions', 'id INTEGER'), ['constraint:table:sessions:UNIQUE_id_ 4/4']],
+  ['a deleted file', (at) => rmSync(at('uploads/b.png')), ['lost:uploads/ 1/2']],
+  ['an emptied file of an unknown format', write('uploads/b.png', ''), ['changed:uploads/ 1/2']],
+  ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/1']],
+  ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/1']],
+  [
+    'a changed file that has kept its size and its time',
+    (at) => {
+      writeFileSync(at('uploads/a.json'), '{"total":2,"items":[1,2]}')
+      utimesSync(at('uploads/a.json'), 1000, 1000)
+    },
+    ['changed:uploads/:total 1/2']
+  ],
+  [
+    'an emptied log, although another one has grown',
+    (at) => {
+      writeFileSync(at('logs/payments.log'), '')
+      appendFileSync(at('logs/access.log'), 'GET\n')
+    },
+    ['changed:logs/ 1/3']
+  ]
+]
+
+const CORRECT: [what: string, migrate: Step][] = [
+  ['a new column and an emptied scratch table', 'ALTER TABLE notes ADD done INTEGER DEFAULT 0; DELETE FROM cache'],
+  ['renames', 'ALTER TABLE notes RENAME text TO body; ALTER TABLE notes RENAME TO memos; VACUUM'],
+  ['a rebuild that renames the key', rebuild('notes', 'number INTEGER PRIMARY KEY, body TEXT, zip INTEGER, extra')],
+  ['a rebuild that changes the types', rebuild('notes', 'id TEXT PRIMARY KEY, text TEXT, zip TEXT, extra TEXT')],
+  ['a rebuild that renames a column without a key', rebuild('seats', 'seat TEXT UNIQUE, customer TEXT')],
+  ['a backfill', "UPDATE notes SET zip = coalesce(zip, 0); UPDATE seats SET buyer = coalesce(buyer, 'nobody')"],
+  ['more keys and items in JSON', `UPDATE notes SET extra = '{"new":1,"tags":["z","a"]}'`],
+  [
+    'a constraint that includes a new column',
+    `CREATE TABLE fresh (seat, buyer, hall DEFAULT 1, UNIQUE (hall, seat)); INSERT INTO fresh (seat, buyer) SELECT * FROM seats;
+      DROP TABLE seats; ALTER TABLE fresh RENAME TO seats`
+  ],
+  ['a renamed database', (at) => renameSync(at('shop.db'), at('other.db'))],
+  ['a moved file', (at) => renameSync(at('uploads/b.png'), at('orders/b.png'))],
+  ['a rewritten CSV file', write('orders/open.csv', 'name;currency\r\nann;eur\r\nbob;eur')],
+  ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
+  [
+    'a rotated CSV file',
+    (at) => {
+      renameSync(at('orders/open.csv'), at('orders/open-2026.csv'))
+      writeFileSync(at('orders/open.csv'), 'name,currency\n')
+    }
+  ],
+  [
+    'a rotated log',
+    (at) => {
+      rmSync(at('logs/payments.log.1'))
+      writeFileSync(at('logs/payments.log.1.gz'), gzipSync(FILES['logs/payments.log']))
+      writeFileSync(at('logs/payments.log'), '')
+    }
+  ]
+]
+
+describe('L55: the comparison of real data', () => {
+  let root: string
+  const at = (...path: string[]): string => join(root, ...path)
+  beforeEach(() => {
+    root = mkdtempSync(join(tmpdir(), 'upstart-compared #'))
+  })
+  afterEach(() => rmSync(root, { recursive: true }))
+
+  interface Scenario extends Partial<ComparisonPlan>, Partial<ComparisonOptions> {
+    /** What the old version has done to the usual data. */
+    served?: Step
+  }
+
+  async function compare(migrate: Step, { served = '', ...changes }: Scenario = {}) {
+    for (const directory of [at('work'), at('code')]) mkdirSync(directory)
+    writeFileSync(at('code', 'schema.sql'), `${SCHEMA} ${MANY_ROWS} ${DATA} total loan UNIQUE`)
+    for (const [file, contents] of Object.entries(FILES)) {
+      const path = join(objectFiles(at('old')), file)
+      mkdirSync(dirname(path), { recursive: true })
+      writeFileSync(path, contents)
+      utimesSync(path, 1000, 1000)
+    }
+    apply(at('old'), SCHEMA)
+    apply(at('old'), served)
+    cpSync(at('old'), at('new'), { recursive: true, preserveTimestamps: true })
+    await delay(TICK_MS)
+    const began = Date.now()
+    await delay(TICK_MS)
+    apply(at('new'), migrate)
+    writeMigration(objectFiles(at('new')), { archive: '', data: DATA, migrated: [began, Date.now()] })
+    const comparison = new RealComparison({
+      host: hostWith(inspect),
+      states: { before: at('old'), after: at('new') },
+      work: at('work'),
+      declared: { changes: [], loses: [], release: RELEASE },
+      code: [at('code')],
+      reserveBytes: 0,
+      ...changes
+    })
+    const report = await comparison.compare({ signal: NEVER, ...changes })
+    return { ...report, comparison, halting: listHalting(report) }
+  }
+
+  for (const [what, migrate, halting] of LOSSES)
+    it(`halts for ${what}`, async () => {
+      const report = await compare(migrate)
+      assert.deepEqual([report.halting, report.obstacle], [halting, null])
+    })
+
+  for (const [what, migrate] of CORRECT)
+    it(`passes ${what}`, async () => {
+      const report = await compare(migrate)
+      assert.deepEqual([report.halting, report.obstacle], [[], null])
+    })
+
+  it('passes a dropped column whose values an earlier release has copied', async () => {
+    const served = 'ALTER TABLE notes ADD body; UPDATE notes SET body = text'
+    assert.deepEqual((await compare('ALTER TABLE notes DROP text', { served })).halting, [])
+  })
+
+  it('L24: is covered by the ids that release 0.11.0 gave to the same loss', async () => {
+    const { findings } = await compare("UPDATE notes SET text = '', zip = NULL")
+    for (const finding of findings)
+      for (const id of ['Shop:changed:table:notes:text:zip', 'Shop:rollback-changed:table:notes:text:zip'])
+        assert.ok(listWiderIds('Shop', finding).includes(id), id)
+    assert.equal(findings.length, 2)
+  })
+
+  it('reads only the changed rows of a large table, and still says how large it is', async () => {
+    const migrate = `ALTER TABLE events ADD kind; INSERT INTO events (text) VALUES ('started'); DELETE FROM events WHERE id = 777`
+    const { halting, compared } = await compare(migrate, { served: MANY_ROWS })
+    assert.deepEqual(halting, ['lost:table:events 1/50000'])
+    assert.ok(compared.rows < 1000, `${compared.rows} rows were read`)
+  })
+
+  for (const mode of ['WAL', 'DELETE'])
+    it(`reads a database in ${mode} mode while its service is paused in a transaction, and leaves its files alone`, async () => {
+      using stack = new DisposableStack()
+      const readFiles = () =>
+        ['old', 'new'].flatMap((state) => {
+          const names = readdirSync(objectFiles(at(state))).filter((name) => name.startsWith('shop.db'))
+          return names.map((name) => [name, readFileSync(join(objectFiles(at(state)), name))])
+        })
+      let files: unknown
+      const start: Step = (path) => {
+        stack.use(new DatabaseSync(path('shop.db'))).exec(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = 1;
+          DELETE FROM notes WHERE id = 1; BEGIN; UPDATE events SET text = 'unfinished'`)
+        files = readFiles()
+      }
+      const { halting, obstacle } = await compare(start, { served: `PRAGMA journal_mode = ${mode}; ${MANY_ROWS}` })
+      assert.deepEqual([halting, obstacle], [['lost:table:notes 1/2'], null])
+      assert.deepEqual(readFiles(), files)
+      assert.equal(readdirSync(at('work')).length, mode === 'WAL' ? 0 : 1)
+    })
+
+  describe('with a reverse migration', () => {
+    const reverting = (revert: Step) => async (): Promise<string> => {
+      cpSync(at('new'), at('work', 'back'), { recursive: true })
+      apply(at('work', 'back'), revert)
+      return at('work', 'back')
+    }
+
+    it('halts only for the values that it does not restore', async () => {
+      const roundTrip = reverting('UPDATE notes SET zip = zip / 100')
+      const { halting } = await compare("UPDATE notes SET zip = 100 * zip, text = 'x'", { roundTrip })
+      assert.deepEqual(halting, ['changed:table:notes:text 2/2'])
+    })
+
+    it('lets the loss stand if it fails', async () => {
+      const { halting, upgrade } = await compare('DELETE FROM notes', { roundTrip: reverting('wrong') })
+      assert.deepEqual([halting, upgrade.failure?.step], [['lost:table:notes 2/2'], 'reverse migration'])
+    })
+
+    const served = store({ 'loan/a': 1, 'loan/b': 2 })
+    for (const [what, migrated, restored, halting] of [
+      ['as many entries, without a round trip', { 'debt/a': 100, 'debt/b': 200 }, undefined, []],
+      ['fewer entries that come back', { all: 12 }, { 'loan/a': 1, 'loan/b': 2 }, []],
+      ['fewer entries that come back wrong', { all: 12 }, { 'loan/a': 1, 'loan/b': 0 }, ['lost:prefix:loan/ 2/2']],
+      ['an entry that does not come back', { 'loan/a': 1 }, { 'loan/a': 1 }, ['lost:prefix:loan/ 1/2']]
+    ] as const)
+      it(`judges a hand-written migration with ${what}`, async () => {
+        const roundTrip = reverting(restored === undefined ? 'wrong' : store(restored))
+        const report = await compare(store(migrated), { ...HAND_WRITTEN, served, roundTrip })
+        assert.deepEqual([report.halting, report.upgrade.failure], [halting, null])
+      })
+  })
+
+  it('lets a hand-written migration convert values, but not empty them or a file', async () => {
+    const migrate: Step = (path, state) => {
+      apply(state, "UPDATE notes SET zip = 100 * zip, text = ''")
+      writeFileSync(path('uploads/b.png'), '')
+    }
+    const { halting } = await compare(migrate, HAND_WRITTEN)
+    assert.deepEqual(halting, ['changed:table:notes:text 2/2', 'changed:uploads/ 1/2'])
+  })
+
+  it('leaves the entries to a form', async () => {
+    const scenario = { ...HAND_WRITTEN, served: store({ 'loan/a': 1 }), isConverted: true }
+    assert.deepEqual((await compare(store({}), scenario)).halting, [])
+  })
+
+  const EXPIRE = 'DELETE FROM sessions WHERE id <= 2'
+  for (const [what, start, migrate, halting] of [
+    ['clears its sessions', 'DELETE FROM sessions', 'DELETE FROM sessions', []],
+    ['expires some sessions', EXPIRE, EXPIRE, []],
+    ['expires fewer sessions', EXPIRE, 'DELETE FROM sessions WHERE id <= 3', ['lost:table:sessions 3/4']],
+    [
+      'changes another column',
+      'UPDATE notes SET zip = 1',
+      "UPDATE notes SET text = ''",
+      ['changed:table:notes:text 2/2']
+    ],
+    ['rewrites a file', write('uploads/b.png', 'other'), write('uploads/b.png', ''), ['changed:uploads/ 1/2']]
+  ] as [string, Step, Step, string[]][])
+    it(`${halting.length > 0 ? 'still halts' : 'no longer halts'} once it has seen that the old version ${what}`, async () => {
+      const first = await compare(migrate)
+      await first.comparison.keepOriginals(NEVER)
+      apply(at('old'), start)
+      const { report, ownChanges } = await first.comparison.learnOwnChanges(NEVER)
+      assert.deepEqual([first.halting.length, listHalting(report), ownChanges.length], [1, halting, 1 - halting.length])
+    })
+
+  it('remembers a table that the old version clears for any number of rows, and says that it has used this', async () => {
+    const cleared = { kind: 'lost', unit: 'row', subject: 'sessions', fields: [], count: 1, of: 1 } as const
+    const ownChanges = [cleared, { ...cleared, subject: 'notes' }].map((one) => ({ ...one, fields: [] }))
+    const report = await compare('DELETE FROM sessions', { ownChanges })
+    assert.deepEqual([report.halting, report.ownChanges], [[], [cleared]])
+  })
+
+  const SOUND = 'ALTER TABLE notes ADD done INTEGER'
+
+  it('does not pass at its time limit', async () => {
+    assert.equal((await compare(SOUND, { signal: AbortSignal.abort() })).obstacle, 'time')
+  })
+
+  it('does not pass if its process dies', async () => {
+    assert.equal((await compare(SOUND, { host: hostWith(() => assert.fail('killed')) })).obstacle, 'error')
+  })
+
+  it('does not pass without the space to recover a database', async () => {
+    const crash: Step = (path) => writeFileSync(path('shop.db-journal'), 'unfinished')
+    assert.equal((await compare(crash, { reserveBytes: 2 ** 60 })).obstacle, 'space')
+  })
+})
