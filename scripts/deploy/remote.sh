@@ -260,6 +260,10 @@ start_peer() {
   rm -f $restart_mark
 }
 
+stop_peer() {
+  systemctl stop upstart-peer
+}
+
 # Stops the peer and its timers, and disables them at boot. systemd closes the peer's listeners with it.
 disable_peer() {
   for unit in upstart-peer-backup.timer upstart-autopatch.timer upstart-peer.service; do

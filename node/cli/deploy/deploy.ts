@@ -46,6 +46,7 @@ import { type CheckedUpgrade, type PackOptions, packAndCheck, WITHOUT_ROLLBACK }
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
+import { checkReleases } from '../fleet/old-hosts.ts'
 import { Steps } from '../fleet/steps.ts'
 import { conflict } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
@@ -241,6 +242,7 @@ class Deployment {
     this.#checkOrder()
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) return await this.#resume(injected)
+    await checkReleases(this.#steps, this.#status)
     refusePlaceholders(this.#sources)
     checkPlacements(this.#sources.definition.classes, this.#status)
     const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`

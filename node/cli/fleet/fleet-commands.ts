@@ -16,6 +16,7 @@ import type { PatchOptions } from '../hosts/host-patch-checks.ts'
 import type { RemoveOptions } from '../hosts/host-remove.ts'
 import type { ReplaceOptions } from '../hosts/host-replace.ts'
 import type { HostOptions } from '../hosts/host-setup.ts'
+import type { UpdateOptions } from '../hosts/host-update.ts'
 import {
   collect,
   milliseconds,
@@ -393,7 +394,7 @@ export const hostReplaceCommand = defineCommand<ReplaceOptions>({
     (await import('../hosts/host-replace.ts')).replaceHost(invocation, name!, destination!, options)
 })
 
-export const hostUpdateCommand = defineCommand<HostOptions>({
+export const hostUpdateCommand = defineCommand<UpdateOptions>({
   name: 'host update',
   summary: 'install a release of upstart-peer',
   description: 'install this release of upstart-peer on one host at a time',
@@ -403,7 +404,14 @@ export const hostUpdateCommand = defineCommand<HostOptions>({
   },
   answer: { hosts: '`name`, `release`, `restarted`', notes: '' },
   changesFleet: true,
-  options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)').addOption(archive()),
+  options: (command) =>
+    withHosts(command)
+      .argument('[host...]', 'names of hosts (default: all)')
+      .addOption(archive())
+      .option(
+        '--full-stop',
+        'stop all these peers before any of them starts again, so that the fleet can skip releases'
+      ),
   run: async (options, names, invocation) =>
     (await import('../hosts/host-update.ts')).updateHosts(invocation, names, options)
 })

@@ -80,6 +80,14 @@ function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: 
   return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
+/** Whether an entry is neither in the upgrade log nor a rollback. */
+async function isNewVersion({ hash, content }: Envelope<Manifest>, { log }: Status): Promise<boolean> {
+  if (log.some((one) => one.hash === hash)) return false
+  const { decodeVersion } = await import('../../../src/upgrade/version-facts.ts')
+  const facts = content.classes.map((one) => decodeVersion(one))
+  return !facts.every(({ kind, repeats, downgradeTo }) => kind === 'rollback' || (repeats ?? downgradeTo) !== undefined)
+}
+
 /** The number of peers that may fail during one upload. */
 const MAX_RECEIVERS = 3
 
@@ -116,6 +124,10 @@ export async function injectUpgrade(
     const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
     // The connection learns the addresses of the other peers from this status.
     const before = await connection.status().catch(toRefusal)
+    if (!(before instanceof Refusal) && (await isNewVersion(file.envelope, before))) {
+      const { checkReleases } = await import('../fleet/old-hosts.ts')
+      await checkReleases({ connect, options }, before, `version ${version} was not sent`)
+    }
     const answer = await upload(connection, file, terminal)
     const status = await connection.status().catch(toRefusal)
     // This module loads the decoder of versions, which the commands that only read a status do not need.

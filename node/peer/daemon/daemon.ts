@@ -248,10 +248,10 @@ class Daemon implements StartedPeer {
 
   /** Starts participating in the fleet. */
   #join(): void {
-    const { options, network, core, joining, conflict, annex, platform } = this.#parts
+    const { options, network, core, joining, conflict, oldPeers, annex, platform } = this.#parts
     if (!this.#isBooted) this.#boot()
     const relaysForAll = options.relay === true || core.roots.trust.isPrivate
-    network.start(conflict.observe(networkHandlers(this.#parts, relaysForAll)))
+    network.start(oldPeers.filter(conflict.observe(networkHandlers(this.#parts, relaysForAll))))
     joining.start(options.joinTimeoutMs)
     platform.onJoined()
     annex.start(options.reportIntervalMs)

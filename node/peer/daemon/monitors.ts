@@ -1,9 +1,11 @@
 /** The layer of the daemon that monitors the peer itself: its connections, fleet membership, settings, identity and health. */
 
+import { authority } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import { DISK_IS_FULL } from './event-loop.ts'
 import { IdentityConflict } from './joining/identity-conflict.ts'
 import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining/joining.ts'
+import { OldPeers } from './joining/old-peers.ts'
 import type { OwnAnnex } from './reports/own-annex.ts'
 import type { OwnProblems } from './reports/own-problems.ts'
 import { createOwnReports } from './reports/own-sources.ts'
@@ -18,12 +20,13 @@ export interface Monitors {
   readonly joining: Joining
   readonly settings: SettingsMonitor
   readonly conflict: IdentityConflict
+  readonly oldPeers: OldPeers
   readonly problems: OwnProblems
   readonly annex: OwnAnnex
 }
 
 export function createMonitors(below: Resources & RunningCore): Monitors {
-  const { options, store, snapshot, key, network, release, core, loop, upcalls, post, now } = below
+  const { options, store, snapshot, trust, key, network, release, core, loop, upcalls, post, now } = below
   const { data: directory, log, checks = [] } = options
 
   const dials = new Dials(core.id, post)
@@ -74,5 +77,10 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   upcalls.on('settled', createServerReporter(core, directory, log))
   upcalls.on('settled', createStopLogger(core, log, now))
 
-  return { dials, joining, settings, conflict, ...createOwnReports(below, settings) }
+  const reports = createOwnReports(below, settings)
+  const oldPeers = new OldPeers({ core, network, log, openRecord: authority(trust, key.seed).openRecord })
+  upcalls.on('settled', () => oldPeers.poll())
+  reports.problems.add(() => oldPeers.problems())
+
+  return { dials, joining, settings, conflict, oldPeers, ...reports }
 }

@@ -11,6 +11,8 @@ export type DialCause =
   | 'other-peer'
   /** The peer responded but does not support this fleet's protocols. */
   | 'other-fleet'
+  /** The peer belongs to this fleet, but its release of upstart-peer is too old for this one. */
+  | 'too-old'
   /**
    * The connection was accepted but no handshake followed. The listener may be another program, a forwarded port with nothing
    * behind it, or a peer that is still starting.
@@ -38,6 +40,7 @@ export interface FailedAddress {
 const ORDER: readonly DialCause[] = [
   'other-peer',
   'other-fleet',
+  'too-old',
   'silent',
   'no-peer',
   'refused',
@@ -105,6 +108,8 @@ function describeCause(cause: DialCause, where: string, answering: string | null
       return `another peer, ${answering}, responds at ${where}`
     case 'other-fleet':
       return `the peer at ${where} belongs to another fleet`
+    case 'too-old':
+      return (error as Refusal).problem
     case 'no-peer':
       return `${where} accepts connections but does not respond as a peer`
     case 'silent':
@@ -124,6 +129,7 @@ function describeCause(cause: DialCause, where: string, answering: string | null
 function classifyError(error: unknown): DialCause {
   const { name, code } = error as NodeJS.ErrnoException
   if (error instanceof Refusal && error.code === 'WrongFleet') return 'other-fleet'
+  if (error instanceof Refusal && error.code === 'PeerTooOld') return 'too-old'
   // The Noise encryption protocol is negotiated first, so a program that is not a peer fails at this step.
   if (name === 'EncryptionFailedError') return OTHER_KEY.test(errorMessage(error)) ? 'other-peer' : 'no-peer'
   if (name === 'HandshakeTimeoutError') return 'no-peer'

@@ -9,7 +9,7 @@ import { repeat } from '../../base/os/repeating.ts'
 import { within } from '../process-protocol/deadlines.ts'
 import type { Discovery } from './discovery.ts'
 import { HAS_UNKNOWN_FIELD } from './earlier-releases.ts'
-import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
+import { OVERLAY_VERSIONS, type OverlayVersion, RETIRED_VERSIONS } from './overlay-versions.ts'
 import { Inbound, Outbound } from './peer-session.ts'
 import type { Part } from './piece-parts.ts'
 import type { Relays } from './relays.ts'
@@ -66,6 +66,10 @@ export interface NetworkHandlers {
    * identity. Messages are held back until the returned promise settles, and are dropped if it resolves with false.
    */
   entered?(wire: Wire): Promise<boolean> | undefined
+  /** Called when a peer without a session opens a wire of a retired version of the overlay protocol. */
+  retired?(wire: Wire): void
+  /** Returns why the consumer refuses a connected peer. Dials to that peer fail with this reason, and its connection is kept. */
+  refusal?(peer: string): Refusal | undefined
 }
 
 /** Wires for other protocols of the fleet (calls, control). */
@@ -125,6 +129,7 @@ export class Network implements Wires {
   readonly #acceptConnections: () => void
   readonly #discovery: Pick<Discovery, 'start' | 'close'> | undefined
   readonly #overlay: readonly string[]
+  readonly #retired: readonly string[]
   readonly #sessions = new Map<string, Session>()
   readonly #sweepMs: number
   #handlers: NetworkHandlers | undefined
@@ -152,10 +157,12 @@ export class Network implements Wires {
     this.#discovery = discovery
     this.relays = relays
     this.#overlay = overlayProtocols(fleet)
+    this.#retired = RETIRED_VERSIONS.map((version) => protocolOf(fleet, `overlay/${version}`))
   }
 
   async open(): Promise<void> {
     for (const protocol of this.#overlay) await this.#transport.handle(protocol, (wire) => this.#accept(wire))
+    for (const protocol of this.#retired) await this.#transport.handle(protocol, (wire) => this.#acceptRetired(wire))
   }
 
   /** Starts accepting connections and establishing sessions. */
@@ -211,10 +218,11 @@ export class Network implements Wires {
     return this.#transport.connected(peer)
   }
 
-  /** Resolves when there is a session. Throws Refusal `Unreachable` or `WrongFleet`. */
+  /** Resolves when there is a session. Throws Refusal `Unreachable`, `WrongFleet` or `PeerTooOld`. */
   async connect(peer: string, addresses: string[]): Promise<void> {
     if (peer === this.peer) throw unreachable(peer, 'a peer cannot connect to itself')
     this.#checkNotWithdrawn(peer)
+    this.#checkNotRefused(peer)
     if (this.#sessions.get(peer)?.member === true) return
     await this.#transport.dial(peer, addresses)
     // The connection may have been used only for calls so far.
@@ -230,6 +238,7 @@ export class Network implements Wires {
       case 'member':
         return
       case 'stranger':
+        this.#checkNotRefused(peer)
         throw new Refusal(
           'WrongFleet',
           `peer ${peer} does not belong to this fleet: it uses a different root.json, or it is a client`
@@ -298,7 +307,7 @@ export class Network implements Wires {
    * a refusal. A connection is kept if it carries a protocol other than the overlay and `protocols`.
    */
   async withdraw(protocols: readonly string[]): Promise<void> {
-    const ended = [...this.#overlay, ...protocols.map((name) => protocolOf(this.fleet, name))]
+    const ended = [...this.#overlay, ...this.#retired, ...protocols.map((name) => protocolOf(this.fleet, name))]
     this.#isWithdrawn = true
     this.#discovery?.close()
     this.relays?.close()
@@ -309,7 +318,7 @@ export class Network implements Wires {
       session.reason = 'this process has withdrawn from its fleet'
       session.outbound.end(session.reason, false)
     }
-    for (const protocol of this.#overlay) await this.#transport.unhandle(protocol)
+    for (const protocol of [...this.#retired, ...this.#overlay]) await this.#transport.unhandle(protocol)
   }
 
   async close(): Promise<void> {
@@ -338,6 +347,11 @@ export class Network implements Wires {
   /** A withdrawn process must not dial, because other peers would mistake it for its replacement. */
   #checkNotWithdrawn(peer: string): void {
     if (this.#isWithdrawn) throw unreachable(peer, 'this process has withdrawn from its fleet')
+  }
+
+  #checkNotRefused(peer: string): void {
+    const refusal = this.#handlers?.refusal?.(peer)
+    if (refusal !== undefined) throw refusal
   }
 
   #opened(peer: string): void {
@@ -448,6 +462,13 @@ export class Network implements Wires {
     })
   }
 
+  /** A member has merely fallen back to a retired version while this peer was starting, and tries the newer ones again. */
+  #acceptRetired(wire: Wire): void {
+    const isMember = this.#sessions.get(wire.peer)?.member === true
+    if (isMember || this.#handlers?.retired === undefined) wire.abort('this version of the protocol is retired')
+    else this.#handlers.retired(wire)
+  }
+
   #becameMember(session: Session): void {
     this.#settle(session, 'member')
     if (session.member) return
@@ -483,8 +504,9 @@ export class Network implements Wires {
     this.relays?.tick()
     const partners = new Set(this.#gossip.partners())
     for (const session of this.#sessions.values()) {
-      const needed =
-        this.#transport.inUse(session.peer, this.#overlay) || (session.member && partners.has(session.peer))
+      const isRefused = this.#handlers?.refusal?.(session.peer) !== undefined
+      const isPartner = session.member && partners.has(session.peer)
+      const needed = isRefused || isPartner || this.#transport.inUse(session.peer, this.#overlay)
       session.unusedSweeps = needed ? 0 : session.unusedSweeps + 1
       if (session.unusedSweeps < MAX_UNUSED_SWEEPS) continue
       this.disconnect(

@@ -420,7 +420,7 @@ export class Control extends RequestWire<Reply> {
     return expected(await this.#request({ op: 'status' }), 'status').status
   }
 
-  /** A peer of release 0.6.0 or older refuses this request as malformed, and is asked for its whole status from then on. */
+  /** A peer that refuses this request is too old, and is asked for its whole status, so that commands can name its release. */
   async abridgedStatus(): Promise<unknown> {
     if (!this.#canAbridge) return await this.status()
     const reply = await this.#request({ op: 'abridged-status' }).catch(toRefusal)

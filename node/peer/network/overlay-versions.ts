@@ -3,3 +3,6 @@
 /** The versions that this release speaks, newest first. From version 1.4.0 on, a peer tolerates the fields that it does not know. */
 export const OVERLAY_VERSIONS = ['1.4.0', '1.3.0'] as const
 export type OverlayVersion = (typeof OVERLAY_VERSIONS)[number]
+
+/** The versions that only releases before 0.7.0 depend on. This release accepts their wires only to learn that a peer is too old. */
+export const RETIRED_VERSIONS = ['1.2.0', '1.1.0'] as const

@@ -212,6 +212,7 @@ export interface MessageHandlers {
   part(message: PartMessage): void
   /** Called when the remote end sends a malformed message. Nothing after that message is read. */
   broken(reason: string): void
+  closed?(): void
 }
 
 /**
@@ -239,6 +240,7 @@ export class Inbound {
       },
       closed: () => {
         this.#isClosed = true
+        handlers.closed?.()
       }
     })
   }

@@ -3,12 +3,13 @@
  * file, and the locked Node binary. npm verifies each download against the lock file. The build is reproducible, so a
  * checksum identifies a release.
  */
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { createReadStream, createWriteStream, existsSync } from 'node:fs'
 import { cp, lstat, mkdir, readdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { promisify } from 'node:util'
 import { createGzip } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
@@ -65,6 +66,20 @@ async function runProgram(program: string, args: readonly string[], cwd: string)
 }
 
 const readJson = async <Content>(path: string): Promise<Content> => JSON.parse(await readFile(path, 'utf8')) as Content
+
+/** Returns the number of the release in an archive. @throws Refusal `Usage` if the file is no such archive */
+export async function readArchiveRelease(archive: string): Promise<string> {
+  try {
+    const { stdout } = await promisify(execFile)('tar', ['-xzOf', resolve(archive), `${INSTALLED}/package.json`])
+    return (JSON.parse(stdout) as PackageManifest).version
+  } catch (cause) {
+    const problem = existsSync(archive) ? 'is not a complete archive of upstart-peer' : 'does not exist'
+    throw new Refusal('Usage', `${archive} ${problem}`, {
+      fix: 'specify the file that "upstart host archive" wrote',
+      cause
+    })
+  }
+}
 
 export async function buildHostArchive({ out, architecture, packageFile, say }: ArchiveInit): Promise<void> {
   await withTemporaryDirectory(join(tmpdir(), 'upstart-archive-'), async (work) => {

@@ -258,6 +258,11 @@ export class RemoteHost {
     await this.#run('starting the peer', ['start_peer'])
   }
 
+  /** Stops the peer until `start` is called or the host boots. */
+  async stop(): Promise<void> {
+    await this.#run('stopping the peer', ['stop_peer'])
+  }
+
   /** Stops the peer and its backup timer, and disables both at boot. */
   async disable(): Promise<void> {
     await this.#run('stopping the peer', ['disable_peer'])

@@ -12,6 +12,7 @@ import { withScratchDirectory } from '../../../base/files/temporary-directories.
 import { findRemovedName } from '../../../peer/status/rollout/upgrade-end.ts'
 import { findDefaultPeer } from '../../applications/service-targets.ts'
 import type { Answer } from '../../command-output.ts'
+import { checkReleases } from '../../fleet/old-hosts.ts'
 import type { Steps } from '../../fleet/steps.ts'
 import { findPeer } from '../../named-peer.ts'
 import { conflict } from '../../options.ts'
@@ -71,6 +72,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
+    await checkReleases(steps, fleet.status)
     if (steps.options.hostCheck !== false) release.notes.push(...(await refuseRemovedData(release)))
     for (const warning of await listWarningsAfterBuild(release)) output.warn(warning)
     const packed = await delivery.pack(scratch)

@@ -7,7 +7,9 @@ import type { Logger } from 'pino'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { WAYS_FORWARD } from '../../../../src/supported-releases.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import { withoutPeer } from '../../network/address-strings.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../../network/dial-failure.ts'
@@ -88,6 +90,7 @@ const LASTING: ReadonlySet<DialCause> = new Set<DialCause>(['other-peer', 'other
 const FIXES: Readonly<Record<DialCause, string>> = {
   'other-peer': 'correct the id at the end of the address',
   'other-fleet': 'specify the address of a peer in this fleet, or use the root.json of the other fleet',
+  'too-old': formatRemedy(WAYS_FORWARD),
   'no-peer': 'specify an address that a peer listens on, or wait a few seconds if that peer has just started',
   silent: 'start that host, open the port in any firewalls between the hosts, or specify the address of another peer',
   refused: 'start that peer, or specify the address of another peer',

@@ -36,6 +36,8 @@ const listMissed = (status: Known) =>
   otherPeers(status)
     .filter((one) => one.missed && !isOffAsAllowed(one))
     .filter((one) => !isYetToBeHeard(status, one))
+    // Such a peer responds, and is reported as `old-release`.
+    .filter(({ unreached }) => unreached?.cause !== 'too-old')
 
 /** Returns why a peer has exited, if it has said so. */
 function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> | undefined {

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { shortPeer } from '../../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../../src/remedy.ts'
+import { describeOldHosts, WAYS_FORWARD } from '../../../../src/supported-releases.ts'
 import { isRelease } from '../applications/logged-kind.ts'
 import { adviseOnAwaitedCode } from '../remedies/lost-code.ts'
 import { hostOf, onItsHost, seeOutput } from '../remedies/peer-remedies.ts'
@@ -150,6 +151,23 @@ export const OPERATION_KINDS = {
       forceRestart(object!)
     ],
     example: { subject: { object: 'Cart', version: 2 }, severity: 'poor', facts: {}, detail: 'no leader' }
+  }),
+  'old-release': reportedKind({
+    title: 'a connected peer runs a release that is too old',
+    concern: 'peer',
+    facts: z.object({ other: peerIdSchema, name: z.string(), release: z.string().optional() }),
+    text: ({ facts: { name, release = null } }) => describeOldHosts([{ name, release }]),
+    remedy: () => WAYS_FORWARD,
+    otherPeers: ({ facts }) => [facts.other],
+    example: {
+      subject: { name: '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq' },
+      severity: 'bad',
+      facts: {
+        other: '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq',
+        name: 'web-2',
+        release: '0.9.0' as string | undefined
+      }
+    }
   }),
   ignored: reportedKind({
     title: 'a connected peer ignores this peer',
