@@ -1,4 +1,4 @@
-/** The host archives of releases that are no longer supported. Each is built from the git history, by its own code. */
+/** The host archives of earlier releases. Each is built from the git history, by its own code and with its own lock file. */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CACHE, layer } from './image.ts'

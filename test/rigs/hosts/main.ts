@@ -13,9 +13,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { buildHostArchive } from '../../../node/platform/hosts/host-archive.ts'
 import { hasCode } from '../../../src/error-codes.ts'
+import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { PREVIOUS } from '../../harness/frozen-release.ts'
 import { writePackageFile } from '../release-fixtures/stored-archive.ts'
 import { makeFleetDirectory } from './archive.ts'
+import { buildFromHistory, OLD_RELEASES } from './history-archives.ts'
 import { type Image, makeBareImage, makeImage } from './image.ts'
 import { groupsOf, shell } from './machine.ts'
 import { downloadPackages } from './packaged-services.ts'
@@ -61,6 +63,10 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       systemd      Try small units and packages on one host: exits, hardening, drop-ins, dpkg's lock, pins and more.
       update       Install one host with upstart-peer 0.10.0, and run "host update". Its managed unit, its patch timer,
                    its secrets and its listener on port 80 must keep working.
+      live-update  Under load and in the middle of a roll-out, update three hosts from the previous release. Return
+                   one of them with "install --back". No call may fail.
+      old-fleets   Build upstart-peer 0.6.0 and 0.10.0 from the git history. Their fleets must be refused, and both
+                   ways forward must work.
       hosts        Install the hosts manually, as docs/tasks/installing.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
@@ -104,6 +110,8 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   units: WITH_SSH,
   systemd: WITH_SSH,
   update: WITH_SSH,
+  'live-update': WITH_SSH,
+  'old-fleets': { ...WITH_SSH, git: 'git', curl: 'curl' },
   recipes: WITH_SSH,
   galera: WITH_SSH,
   zookeeper: WITH_SSH,
@@ -125,6 +133,11 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
 const RELEASES = join(import.meta.dirname, '../../fixtures/releases')
 /** The scenarios that install the previous release in addition to this one. */
 const WITH_PREVIOUS: readonly Place[] = ['incidents', 'update']
+/** The commits of the releases that a scenario builds from the git history. */
+const FROM_HISTORY: Readonly<Partial<Record<Place, Readonly<Record<string, string>>>>> = {
+  'live-update': { [OLDEST_SUPPORTED.release]: OLDEST_SUPPORTED.commit },
+  'old-fleets': { [OLDEST_SUPPORTED.release]: OLDEST_SUPPORTED.commit, ...OLD_RELEASES }
+}
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const END_MS = 10_000
@@ -249,6 +262,8 @@ async function main(options: Omit<Order, 'image'> | RegionsOrder): Promise<numbe
       writePackageFile(join(RELEASES, PREVIOUS), packageFile)
       await makeFleetDirectory(join(directory, 'earlier'), packageFile)
     }
+    for (const [release, commit] of Object.entries(FROM_HISTORY[options.on] ?? {}))
+      await symlink(await buildFromHistory(commit, say), join(directory, release))
     // In production, building the archive is part of what is tested.
     if (!['production', 'recipes', 'containers', 'pods'].includes(options.on)) {
       if (options.archive === undefined) say('building the archive')

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { LedgerWriter } from './ledger-writer.ts'
 import { commandsUnder, type Order } from './site.ts'
-import { lacks, prints, SshHosts } from './ssh-hosts.ts'
+import { eventually, lacks, prints, SshHosts } from './ssh-hosts.ts'
 import { formatVerdict } from './verdict.ts'
 
 /** The hosts of the page. The last two are used later than the others. */
@@ -18,12 +18,6 @@ const WRITES_MS = 60_000
 const DATA = '/var/lib/upstart-peer/data'
 
 const refuses = (command: string, name: string): string => prints(`! ${command} --json`, `"name":"${name}"`)
-
-/** A peer publishes a change of its problems only at its next report, so the command is polled for up to a minute. */
-const eventually = (command: string, text: string): string[] => [
-  `for _ in $(seq 30); do grep -qF '${text}' <<<"$(${command})" && break; sleep 2; done`,
-  prints(command, text)
-]
 
 /** curl exits with 7 if the connection is refused. */
 const isRefused = (url: string): string => `test "$(curl --silent --max-time 5 ${url}; echo $?)" = 7`

@@ -18,9 +18,11 @@ import { DatabaseRun } from './database-run.ts'
 import { GuideRun } from './guide-run.ts'
 import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
+import { LiveUpdateRun } from './live-update-run.ts'
 import { shell } from './machine.ts'
 import { MaintenanceRun } from './maintenance-run.ts'
 import { ManualRun } from './manual-run.ts'
+import { OldFleetRun } from './old-fleet-run.ts'
 import { PackageRun } from './package-run.ts'
 import { PatchRun } from './patch-run.ts'
 import { PatroniRun } from './patroni-run.ts'
@@ -160,6 +162,8 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'systemd') return new SystemdRun(directory, order, say)
   if (on === 'update') return new UpdateRun(directory, order, say)
+  if (on === 'live-update') return new LiveUpdateRun(directory, order, say)
+  if (on === 'old-fleets') return new OldFleetRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)
   if (on === 'recipes') return new RecipeRun(directory, order, say)
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)

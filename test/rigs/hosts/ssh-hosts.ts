@@ -25,6 +25,19 @@ export const failsWith = (command: string, text: string): string => prints(`! ${
 export const lacks = (command: string, text: string): string =>
   `said=$(${command}); if grep -F '${text}' <<<"$said"; then exit 1; fi`
 
+/** A peer publishes a change of its problems only at its next report, so the command is polled for a few minutes. */
+export const eventually = (command: string, text: string): string[] => [
+  `for _ in $(seq 90); do grep -qF '${text}' <<<"$(${command})" && break; sleep 2; done`,
+  prints(command, text)
+]
+
+/** Asks the running peer, because the installed release may be another one. */
+export const runsRelease = (host: string, release: string): string =>
+  prints(
+    `ssh root@${host} upstart status --json | python3 -c 'import json, sys; print(json.load(sys.stdin)["release"])'`,
+    release
+  )
+
 export class SshHosts {
   readonly machines: readonly Machine[]
   /** The operator's working directory. */
