@@ -14,8 +14,6 @@ patch_process() {
 inspect_patch() {
   identify_boot
   fact_if apt command -v apt-get
-  fact_if patcher test -e "$patcher"
-  fact_if record test -e "${package%/*}/dist/node/patching/patch-files.js"
   pid=$(patch_process)
   fact_if running test "$pid" != 0
   for file in id started progress.json turn.json; do fact_of_file "${file%.json}" $job/$file; done

@@ -60,7 +60,7 @@ inspect_host() {
   fact_of_file package $package
   fact_of_file root $settings/root.json
   if [ -e $releases/current ] && [ -e /usr/local/bin/upstart-peer ]; then
-    # Some earlier releases refuse this command unless the user owns the data directory.
+    # The peer's own user must be able to read the configuration.
     fact_of_command configuration as_peer upstart-peer --config $configuration --print-config
   fi
 }
@@ -169,7 +169,6 @@ grants=/etc/upstart-agent.json
 
 inspect_agent() {
   fact_of_file grants $grants
-  fact_if agent test -e "${package%/*}/scripts/deploy/upstart-agent.socket"
 }
 
 # Prints the packages that have installed the files on stdin. dpkg may know a file under its path with or without /usr.

@@ -98,7 +98,7 @@ class Renewal {
   /** Returns the current members, and adds revoked and departed peers to `skipped`. */
   async listMembers(): Promise<SurveyedPeer[]> {
     const { peers } = this.#init.survey
-    // If a peer's ticket has expired or the peer runs an earlier release, its newest ticket can only be read from its host.
+    // If a peer's ticket has expired, its newest ticket can only be read from its host.
     await forEachConcurrently(peers, async (one) => {
       const host = this.#init.hosts.get(one.peer)
       const isRevoked = !one.hasRecord && this.#init.survey.revokedUpTo(one.peer) > 0
@@ -167,12 +167,7 @@ class Renewal {
   }
 
   #explainMissingTicket({ peer, contact }: SurveyedPeer): string {
-    const cause =
-      contact === 'earlier'
-        ? 'it runs an earlier release'
-        : contact instanceof Refusal
-          ? contact.problem
-          : 'no peer has a valid ticket for it'
+    const cause = contact instanceof Refusal ? contact.problem : 'no peer has a valid ticket for it'
     const host = this.#init.hosts.get(peer)
     const fix =
       host !== undefined
@@ -193,7 +188,7 @@ class Renewal {
     // delivery fails and explains why.
     const responds = contact instanceof Refusal ? contact.code !== 'Unreachable' : contact !== undefined
     if (responds) await this.#init.survey.sendRoots(member).catch(toRefusal)
-    const routes = contact === 'earlier' ? [] : [...(responds ? [member] : []), ...forwarders.slice(0, MAX_FORWARDERS)]
+    const routes = [...(responds ? [member] : []), ...forwarders.slice(0, MAX_FORWARDERS)]
     let failure = contact instanceof Refusal ? contact : undefined
     for (const route of routes) {
       const receipt = await this.#init.sender
@@ -209,7 +204,7 @@ class Renewal {
     }
     const host = this.#init.hosts.get(peer)
     if (host !== undefined) return await this.#deliverBySsh(member, host, ticket)
-    const cause = failure?.problem ?? (contact === 'earlier' ? 'it runs an earlier release' : 'it cannot be reached')
+    const cause = failure?.problem ?? 'it cannot be reached'
     throw new Refusal('Unreachable', cause, { fix: 'specify its host with --ssh root@HOST' })
   }
 

@@ -23,11 +23,8 @@ export interface SurveyedPeer {
   readonly addresses: Set<string>
   /** The peer's newest ticket that is validly signed by the fleet's keys. */
   ticket?: Ticket
-  /**
-   * The result of contacting the peer. `earlier` means that the peer responded, but its release lacks the ticket protocol. A
-   * Refusal explains why the peer did not respond.
-   */
-  contact?: 'current' | 'earlier' | Refusal
+  /** The result of contacting the peer. A Refusal explains why the peer did not respond. */
+  contact?: 'current' | Refusal
   /** The peers that are connected to this peer and can forward a ticket to it. */
   readonly neighbours: string[]
   /** Whether any peer has a record of this peer. A record is dropped when its ticket expires or is revoked. */
@@ -152,7 +149,7 @@ export class TicketSurvey {
     }
   }
 
-  async #ask({ peer, addresses }: SurveyedPeer): Promise<'current' | 'earlier'> {
+  async #ask({ peer, addresses }: SurveyedPeer): Promise<'current'> {
     await this.#withControl(peer, [...addresses], async (control) => {
       for (let known: Trust | undefined; known !== this.trust; ) {
         known = this.trust
@@ -161,9 +158,7 @@ export class TicketSurvey {
       this.#noteStatus((await control.status()) as Status)
       this.#noteHistory((await control.history()) as History)
     })
-    const list = await new TicketSender(this.#wires, this.#credential).list(peer, [...addresses]).catch(toRefusal)
-    if (list instanceof Refusal && list.code === 'WrongFleet') return 'earlier'
-    if (list instanceof Refusal) throw list
+    const list = await new TicketSender(this.#wires, this.#credential).list(peer, [...addresses])
     for (const text of list.tickets) this.#texts.add(text)
     this.#noteRevoked(list.revoked)
     return 'current'
@@ -184,10 +179,7 @@ export class TicketSurvey {
       if (roster.number >= (this.#rosters.get(roster.group)?.number ?? 0)) this.#rosters.set(roster.group, roster)
   }
 
-  /**
-   * Collects revocations and departures from the history. The history contains only recent statements, but earlier releases
-   * have no other way to report revocations.
-   */
+  /** Collects revocations and departures from the history, which contains only recent statements. */
   #noteHistory({ items }: History): void {
     for (const item of items) {
       const statement = item.kind === 'statement' ? item.statement : undefined

@@ -76,7 +76,7 @@ export const awaitsAdoption = ({ problems = [] }: Status, listener: string): boo
 /** Returns an obstacle unless the peer that has sent the status reports all of these listeners. */
 export function findUnopened(host: string, status: Status, wanted: readonly string[]): string | undefined {
   const { listeners, reportsAll } = status.peers.find(({ self }) => self)!
-  // Earlier releases do not report their listeners.
+  // An annex that has overflowed may lack some listeners.
   if (listeners === undefined || reportsAll !== true) return undefined
   const isReported = (text: string): boolean => {
     const { class: name, version } = pinnedOf(text)!

@@ -24,7 +24,7 @@ export interface PatchOptions extends HostOptions {
 export async function checkPatchable(
   setup: HostSetup,
   host: FleetHost,
-  { reboot, security, every }: PatchOptions
+  { reboot, security }: PatchOptions
 ): Promise<{ job: PatchJob; state: HostState }> {
   const job = await new RemotePatch(host.ssh!).readJob().catch(toUnreachable)
   if (job instanceof Refusal)
@@ -35,14 +35,6 @@ export async function checkPatchable(
     })
   const state = await setup.inspectListed(host)
   if (reboot) checkEnabled(host, state)
-  if (!job.hasPatcher || (!job.hasRecord && (security === true || every !== undefined)))
-    throw new UsageRefusal(
-      'PeerTooOld',
-      `${host.name} has an earlier release of upstart-peer, so no host was changed`,
-      {
-        fix: advise('repair', 'update the hosts first', upstart`host update`)
-      }
-    )
   return { job, state }
 }
 

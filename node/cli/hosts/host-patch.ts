@@ -108,7 +108,6 @@ class HostRun {
   readonly #remote: RemotePatch
   /** Whether the peer is meant to run. */
   #hasPeer = true
-  #earlier: PatchJob | undefined
   /** Whether its peer reports that the last patch has failed. */
   #hasFailed = false
 
@@ -126,18 +125,16 @@ class HostRun {
   /** @throws Refusal if the host cannot be patched. */
   async examine(): Promise<void> {
     const { job, state } = await checkPatchable(this.#setup, this.host, this.#options)
-    this.#earlier = job
     this.#hasPeer = state.isActive || state.isEnabled
     if (!job.isRunning) return
     this.#setup.say(this.host, 'waiting for the updates that an earlier command has started')
-    this.#earlier = await this.#awaitJob()
+    await this.#awaitJob()
   }
 
-  /** Returns the options of a step. The program of release 0.4.0 knows only `--refresh` and `--reboot`. */
-  #flagsFor(...later: (string | false)[]): string[] {
+  /** Returns the options of a step. */
+  #flagsFor(...more: (string | false)[]): string[] {
     const { reboot, security } = this.#options
-    const known = this.#earlier!.hasRecord ? [security === true && '--security', ...later] : []
-    return [reboot && '--reboot', ...known].filter((flag) => flag !== false)
+    return [reboot && '--reboot', security === true && '--security', ...more].filter((flag) => flag !== false)
   }
 
   /** Runs a step outside of the turn, and repeats it for as long as another program holds the lock of apt. */
@@ -176,13 +173,8 @@ class HostRun {
     const state = found instanceof Refusal || needsTurn(survey, this.#options.reboot) ? 'not patched' : 'nothing to do'
     this.patch = { name: host.name, state, ...survey, installed: [], restarted: [], rebooted: false }
     if (found instanceof Refusal) this.patch.failure = found.problem
-    const { stage = 'done', newerKernel } = this.#earlier?.progress ?? {}
-    const isSameKernelDue = survey.rebootNeed === newerKernel
-    // The progress of the last job is all that a host of release 0.4.0 remembers.
-    const hasJobFailed = !this.#earlier!.hasRecord && (stage === 'rebooting' ? isSameKernelDue : stage !== 'done')
     const isInTurn = own?.turn !== undefined && own.turn.stage !== 'waiting'
-    this.isUnfinished =
-      survey.isInterrupted || survey.isUnfinished === true || (state === 'not patched' && hasJobFailed) || isInTurn
+    this.isUnfinished = survey.isInterrupted || survey.isUnfinished === true || isInTurn
     return this.patch
   }
 

@@ -1,6 +1,6 @@
 /** Implements `host reboot`, which reboots one host at a time, each in its group's turn, and stops at the first failure. */
 
-import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { HostState } from '../../platform/hosts/remote-host.ts'
 import type { Invocation } from '../command.ts'
@@ -8,7 +8,7 @@ import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { type FleetHost, peerOfHost } from '../context/context-file.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
-import { checkEnabled, type TurnRequest, takesTurns, takeTurn, type Visit, visitInOrder } from './host-turns.ts'
+import { checkEnabled, type TurnRequest, takeTurn, type Visit, visitInOrder } from './host-turns.ts'
 
 export async function rebootHosts(
   invocation: Invocation,
@@ -21,17 +21,6 @@ export async function rebootHosts(
   const states = new Map<FleetHost, HostState>()
   for (const host of hosts) {
     const state = await setup.inspectListed(host)
-    if (!isForced && !(await takesTurns(setup, host, state)))
-      throw new UsageRefusal(
-        'PeerTooOld',
-        `${host.name} runs an earlier release that cannot take turns, so no host was rebooted`,
-        {
-          fix: [
-            option('repair', null, step('update it first', upstart`host update ${host.name}`)),
-            option('force', 'to reboot without turns', step('pass --force'))
-          ]
-        }
-      )
     if (!isForced) checkEnabled(host, state)
     states.set(host, state)
   }

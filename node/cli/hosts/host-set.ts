@@ -94,7 +94,6 @@ function describeNewUrls({ settings }: HostSetup, hosts: readonly FleetHost[]): 
  * @returns The names of the hosts whose peers were restarted.
  */
 export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetHost, HostState>): Promise<string[]> {
-  for (const [{ name }, { release }] of states) setup.settings.checkRelease(name, release)
   const labels = new Map<FleetHost, Record<string, string> | undefined>()
   for (const [host, state] of states) labels.set(host, await planLabels(setup, host.name, state))
   const isForced = setup.options.force === true

@@ -290,7 +290,7 @@ export class HostSetup {
     const present = state.configuration!
     const contents = editConfiguration(await remote.readConfiguration(), changes)
     if (contents === undefined) return
-    const restarts = needsRestart(changes, present, state.release)
+    const restarts = needsRestart(changes, present)
     await remote.writeConfiguration(contents, restarts)
     state.needsRestart ||= restarts
     const changed = listChanged(changes, present)

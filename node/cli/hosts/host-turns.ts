@@ -1,9 +1,6 @@
 /**
  * Stops running peers for the `host` commands, each in its group's turn (SPEC C64). The turn is taken on the host, by `upstart
  * maintain`, so it uses the same permit as an upgrade and is completed even if this command is interrupted.
- *
- * A peer of an earlier release cannot take turns. It is stopped when its status shows that all other members are serving and no
- * member is upgrading. That check does not keep another member from stopping at the same moment.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -51,7 +48,7 @@ export function checkEnabled(host: FleetHost, { isActive, isEnabled }: HostState
     })
 }
 
-/** True if a host has had its turn. Otherwise it was postponed, because it has a leader. Release 0.4.0 does not say whose. */
+/** True if a host has had its turn. Otherwise it was postponed, because it has a leader. */
 export type Visit = boolean | { leaderOf: string | undefined }
 
 /**
@@ -104,13 +101,6 @@ export async function onAllHosts<Host, Result>(
   return results
 }
 
-/** Whether both the running peer and the installed `upstart` command can take turns. A peer that is down needs no turn. */
-export async function takesTurns(setup: HostSetup, host: FleetHost, { release = '' }: HostState): Promise<boolean> {
-  if (/^0\.[12]\./.test(release)) return false
-  const status = await setup.statusOf(host).catch(toRefusal)
-  return status instanceof Refusal || status.peers.some((one) => one.self && one.takesTurns === true)
-}
-
 /** Restarts a peer, and waits until its turn is over. @returns `postponed`, or `down` if its services had not been running. */
 export async function restartPeer(
   setup: HostSetup,
@@ -118,7 +108,7 @@ export async function restartPeer(
   state: HostState,
   request: TurnRequest
 ): Promise<'restarted' | 'down' | 'postponed'> {
-  if (await prepareStop(setup, host, state, 'restarting the peer')) {
+  if (prepareStop(setup, host, state, 'restarting the peer')) {
     const { outcome, basis } = await takeTurn(setup, host, 'restart', request)
     if (outcome === 'leader') return 'postponed'
     if (basis === 'down') return 'down'
@@ -131,20 +121,15 @@ export async function restartPeer(
 
 /** Stops and disables a peer. Its turn lasts until the peer serves again, on this host or on another. */
 export async function disablePeer(setup: HostSetup, host: FleetHost, state: HostState, reason: string): Promise<void> {
-  if (await prepareStop(setup, host, state, 'stopping the peer')) await takeTurn(setup, host, 'disable', { reason })
+  if (prepareStop(setup, host, state, 'stopping the peer')) await takeTurn(setup, host, 'disable', { reason })
   await remoteOf(host).disable()
 }
 
 /** Announces a stop. @returns Whether the stop has to take a turn. Otherwise the peer may be stopped now. */
-async function prepareStop(setup: HostSetup, host: FleetHost, state: HostState, step: string): Promise<boolean> {
-  const mustWait = state.isActive && setup.options.force !== true
-  const hasTurn = mustWait && (await takesTurns(setup, host, state))
-  if (mustWait && !hasTurn) {
-    setup.say(host, 'an earlier release cannot take turns, so this command only checks that the other members serve')
-    await awaitGroup(setup, host)
-  }
-  setup.say(host, hasTurn ? `${step} when it is its turn` : step)
-  return hasTurn
+function prepareStop(setup: HostSetup, host: FleetHost, state: HostState, step: string): boolean {
+  const needsTurn = state.isActive && setup.options.force !== true
+  setup.say(host, needsTurn ? `${step} when it is its turn` : step)
+  return needsTurn
 }
 
 /** Runs `upstart maintain` on a host. @throws Refusal unless the action has succeeded or was postponed. */

@@ -44,15 +44,14 @@ export async function checkHostNames(
   ask: Terminal['ask']
 ): Promise<string[]> {
   if (!checksNames(view, plan)) return []
-  const { hostNames } = view
   const question = 'Which host names does a reverse proxy on this host forward to the service?'
-  const answer = hostNames && (await ask?.(question, 'none'))
-  if (hostNames === undefined || answer === undefined) return [NOTE]
+  const answer = await ask?.(question, 'none')
+  if (answer === undefined) return [NOTE]
   const names = answer
     .split(/[\s,]+/)
     .filter((word) => word !== '' && word !== 'none')
     .map(readName)
-  const known = ['localhost', ...hostNames.map((one) => one.replace(/\.$/, ''))]
+  const known = ['localhost', ...view.hostNames.map((one) => one.replace(/\.$/, ''))]
   const missing = [...new Set(names)].filter((name) => isIP(name) === 0 && !known.includes(name))
   if (missing.length === 0) return []
   const allow = upstart`host set ${missing.map((name) => `allowed-host+=${name}`)}`

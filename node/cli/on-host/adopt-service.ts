@@ -33,7 +33,6 @@ import { askPeer, type View } from '../../platform/adoption/peer-requests.ts'
 import { checkPort } from '../../platform/adoption/preconditions.ts'
 import { planUnit } from '../../platform/adoption/systemd.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from '../command-output.ts'
-import { isPremature } from '../earlier-releases.ts'
 import { checkHostNames } from './adopt-host-names.ts'
 
 export interface AdoptOptions extends Partial<Commands> {
@@ -155,7 +154,7 @@ function readPort(name: string, given: number | undefined, { listeners, server, 
   })
   if (given === undefined) return ports[0] ?? null
   // Without a listener, the peer copies the listen addresses from the service, so the service has to be running.
-  if (ports.includes(given) || (isHttp === true && addressesOn(given).length > 0)) return given
+  if (ports.includes(given) || (isHttp && addressesOn(given).length > 0)) return given
   throw new Refusal('Usage', `the peer has no listener for port ${given}`, {
     fix: `restart it with --proxy ${name}@1=HOST:${given}`
   })
@@ -170,7 +169,7 @@ function findPort(
   sources: readonly Source[],
   unit: string | undefined
 ): number | undefined {
-  if (isHttp !== true || listeners.length > 0 || version > 0) return undefined
+  if (!isHttp || listeners.length > 0 || version > 0) return undefined
   const processes = unit === undefined ? usersOf(sources.map(({ path }) => path)) : processesOfUnit(unit)
   const ports = [...new Set(addressesOf(processes).map(({ port }) => port))]
   if (ports.length <= 1) return ports[0]
@@ -260,7 +259,7 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
   try {
     const known = readJournal(data, name)
     const journal = known?.journal
-    const view = await waitForUpgrade(data, name, await readView(data, name, journal), options)
+    const view = await waitForUpgrade(data, name, await askPeer(data, name, { order: 'look' }), options)
     const isServer = view.server !== undefined
     if (isServer && options.trial === 'network')
       throw new Refusal(
@@ -289,8 +288,7 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
 
 /** Waits until the peer has received the upgrade that defines the class. Only the upgrade says whether the class is a server. */
 async function waitForUpgrade(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
-  if (first.isKnown !== false || options.empty === true || options.undo === true || options.dryRun === true)
-    return first
+  if (first.isKnown || options.empty === true || options.undo === true || options.dryRun === true) return first
   await waitUntilInstallable(data, name, true)
   return await askPeer(data, name, { order: 'look' })
 }
@@ -323,22 +321,6 @@ async function prepareHold(
   return { clients: await ClientHold.prepare(port), ms }
 }
 
-/** Asks the peer for the state of the class, and retries while the peer is still starting. */
-async function readView(data: string, name: string, journal: Journal | undefined): Promise<View> {
-  for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
-    const view = await askPeer(data, name, { order: 'look' })
-    if (!isPremature(view, journal)) return view
-    if (performance.now() > end)
-      throw new Refusal(
-        'Unreachable',
-        `the peer in ${data} is still starting, and has not loaded the data of ${name} yet`,
-        {
-          fix: 'run the command again'
-        }
-      )
-  }
-}
-
 const buildAnswer = ({ name, view }: Run, state: string, text: string, more: object = {}): Answer => ({
   json: { class: name, peer: view.peer, state, ...more },
   text
@@ -362,7 +344,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (options.undo === true)
     throw new Refusal('Usage', `${name} has not been adopted on this host, so there is nothing to undo`)
   // The peer needs the code of an application to name its data.
-  if (view.mayBeApplication === true && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
+  if (view.mayBeApplication && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
   const { notes, ...plan } = await readPlan(name, options, view, last)
   notes.push(...(await checkHostNames(view, plan, run.ask)))
   notes.push(...checkTrial(name, options.trial, options.atMost !== undefined, view))
@@ -546,7 +528,7 @@ async function matchSources(
   view: View,
   given: Source[]
 ): Promise<Pick<Plan, 'sources' | 'isApplication'> & { notes: string[] }> {
-  const { data } = view.mayBeApplication === true ? await askPeer(options.data, name, { order: 'describe' }) : view
+  const { data } = view.mayBeApplication ? await askPeer(options.data, name, { order: 'describe' }) : view
   if (data === undefined) return { sources: given, notes: [] }
   const whole = given.find((one) => one.name === '')
   const named = given.filter((one) => one !== whole)

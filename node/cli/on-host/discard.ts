@@ -34,7 +34,7 @@ function checkEnded({ ended, installed, takenOff, peer }: StoredPeer, object: st
   throw new Refusal('StillNeeded', `${object} has been removed, but this peer has not ended it yet`, {
     fix: [
       option('wait', 'if the peer is running', step('wait for it', upstart`remove ${object} ${host}`)),
-      ...advise('repair', `otherwise, start the peer with release ${host.length > 0 ? '0.9.0' : '0.5.0'} or later`)
+      ...advise('repair', 'otherwise, start the peer')
     ]
   })
 }

@@ -72,7 +72,7 @@ export interface HostTurn {
 export interface NoTurn {
   readonly outcome: 'leader' | 'failed' | 'time is over' | 'silent'
   readonly reason: string
-  /** The server that is the leader. A peer of release 0.4.0 does not name it. */
+  /** The server that is the leader. */
   readonly service?: string | undefined
 }
 
@@ -269,6 +269,6 @@ export async function awaitTurnEnd(
 
 export function refuseSilentPeer(reason: string): Refusal {
   return new Refusal('Unreachable', `${reason}, so nothing was run`, {
-    fix: 'if the peer runs an earlier release, update it first; otherwise check its log and its free disk space. To go ahead without a turn, add --force'
+    fix: 'check the log of the peer and its free disk space. To go ahead without a turn, add --force'
   })
 }

@@ -162,7 +162,6 @@ async function awaitTurn(waits: Waits, words: readonly string[], options: Mainta
     unlessLeader: options.unlessLeader === true,
     isPeerOnly: options.peerOnly,
     isForced: options.force === true,
-    // This is no option, because a script may also have to run on hosts of release 0.4.0.
     done: process.env['UPSTART_DONE']?.match(/[^\s,]+/g) ?? undefined,
     signal: interruption.signal
   }).finally(endChecks)

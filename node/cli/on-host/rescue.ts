@@ -86,7 +86,7 @@ async function ask(data: string, object: string, options: RescueOptions, termina
       fix: 'run the command again'
     })
   throw new Refusal('Unreachable', `the peer in ${data} does not respond`, {
-    fix: 'if it is stopped, start it and run the command again. If it runs an earlier release, do not stop it before you have copied the files from /proc/PID/fd of the service'
+    fix: 'if it is stopped, start it and run the command again. If it is running, do not stop it before you have copied the files from /proc/PID/fd of the service'
   })
 }
 

@@ -174,7 +174,7 @@ export class PracticeFleet {
       if (!(await peer.isRunning())) continue
       // The comparison with the start completes a command that was interrupted after it had written the file.
       const started = peer.readStartSettings()
-      if (started !== undefined && [before, started].every((one) => !needsRestart(after, one, undefined))) continue
+      if (started !== undefined && [before, started].every((one) => !needsRestart(after, one))) continue
       await this.restart(name, former)
       restarted.push(name)
     }

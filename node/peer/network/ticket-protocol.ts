@@ -45,8 +45,7 @@ const listSchema = z.object({
 })
 /**
  * Identifies the ticket that is in use after a delivery. If the ticket's owner already had a newer ticket, the receipt
- * identifies the newer ticket instead. `signed` is the same receipt with the owner's signature. Release 0.2.0 neither makes nor
- * forwards it.
+ * identifies the newer ticket instead. `signed` is the same receipt with the owner's signature.
  */
 const deliverySchema = receiptSchema.extend({ signed: bytesSchema(MAX_RECEIPT_BYTES).optional() })
 const refusalSchema = z.object({ refused: z.string().max(40), text: z.string().max(MAX_TEXT) })
@@ -89,7 +88,7 @@ async function respond(received: unknown, from: string, handlers: TicketHandlers
   }
 }
 
-/** The client of the ticket protocol. Its methods throw a Refusal on failure. The Refusal is `WrongFleet` if the peer runs an earlier release. */
+/** The client of the ticket protocol. Its methods throw a Refusal on failure. */
 export class TicketSender {
   readonly #wires: Wires
   readonly #credential: string

@@ -122,7 +122,7 @@ export class ServiceAdoption {
   readonly #databases = new DatabaseTracker()
   /** The directory to which the copy will be moved before the class starts on it. */
   #place: string
-  /** Whether the peer binds the port as soon as the service releases it. Earlier releases do not. */
+  /** Whether the peer binds the port as soon as the service releases it. */
   #isPortAwaited = false
   /** The processes that listened on the port before the stop. A server may close its port first and save its data afterwards. */
   #listeners: number[] = []
@@ -172,12 +172,13 @@ export class ServiceAdoption {
       if (!isStopped) await this.#copyToPeer()
       // This returns at once, unless the command or the peer has been restarted since the preparation.
       await this.#prepare()
-      this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
+      await this.#ask('listen')
+      this.#isPortAwaited = true
       begun = performance.now()
       await this.#holdClients()
       await this.#stopService()
       // A server's port opens only after the commit, so clients of a server are released at that point instead.
-      if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
+      if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(PORT_MS)
       copied = await this.#copyToPeer()
       void this.#databases.close()
       this.#checkNotEmpty(copied)
@@ -361,7 +362,7 @@ export class ServiceAdoption {
     this.#enter('returning')
     let begun = performance.now()
     let copied: Mirrored | undefined
-    let isHeld = view.isHeld === true
+    let isHeld = view.isHeld
     // The directory is null if the peer has already released the data in an earlier run.
     if (view.directory !== null) {
       const back = view.directory
@@ -369,7 +370,7 @@ export class ServiceAdoption {
         if (view.step !== 'returned') this.#checkPause(await this.#copyAhead(() => this.#copyToService(back)))
         begun = performance.now()
         ignoreInterrupts()
-        isHeld = (await this.#ask('stop', { discardFuture, holdsPorts: true })).isHeld === true
+        isHeld = (await this.#ask('stop', { discardFuture, holdsPorts: true })).isHeld
         await this.#untilIdle()
         copied = await this.#copyToService(back)
         void this.#databases.close()
@@ -750,10 +751,8 @@ export const describeServerTrial = (name: string): string =>
   `checking the files of ${name} on the copy, and running its "check" command if it has one. The server itself is not started, because a second instance must never contact the other members`
 
 /** Returns why a requested trial start is not possible, or undefined if it is possible or was not requested. */
-function findTrialObstacle(reach: TrialReach, { trial, isConfined = false }: View): string | undefined {
+function findTrialObstacle(reach: TrialReach, { isConfined }: View): string | undefined {
   if (reach === 'none') return undefined
-  if (trial === undefined)
-    return 'the peer runs an earlier release. Restart the peer with this release to enable trials'
   // Without a sandbox the trial would have network access, and might bind the service's port.
   return isConfined || reach === 'network'
     ? undefined
@@ -773,7 +772,7 @@ export function checkTrial(name: string, reach: TrialReach, hasLimit: boolean, v
       fix: 'to limit only the final copy, add --trial none'
     })
   if (obstacle !== undefined) return [`${name} cannot be started as a trial: ${obstacle}`]
-  if (view.isConfined === true) return []
+  if (view.isConfined) return []
   return [
     `without a sandbox, the trial start of ${name} could modify the live data of the service, if the program accesses that data by an absolute path`
   ]

@@ -28,17 +28,11 @@ export interface Request {
   id: string
   order: RequestedOrder
   discardFuture?: boolean
-  /**
-   * For `stop`, whether to keep the listeners open until `vacate` and hold their requests for the service. Earlier releases
-   * always close them.
-   */
+  /** For `stop`, whether to keep the listeners open until `vacate` and hold their requests for the service. */
   holdsPorts?: boolean
   /** For `vacate` and `check`, the port of the service, or null if it has none. */
   port?: number | null
-  /**
-   * For `check`, the addresses on which the peer should first configure listeners for `port`. Earlier releases
-   * ignore this field.
-   */
+  /** For `check`, the addresses on which the peer should first configure listeners for `port`. */
   addresses?: readonly string[]
   /** For `try`, the paths of the service's data, if known. */
   paths?: readonly string[]
@@ -50,7 +44,7 @@ export interface Request {
 export interface Trial {
   readonly state: 'running' | 'passed' | 'failed'
   readonly failure: string
-  /** How long the class took to install itself on the data and to become healthy. Releases up to 0.8.0 omit this field. */
+  /** How long the class took to install itself on the data and to become healthy. */
   readonly startMs?: number | undefined
 }
 
@@ -97,25 +91,22 @@ export interface View {
    * undefined if it is open.
    */
   listeners: { value: string; obstacle: string | undefined }[]
-  /**
-   * The last trial start, or null if there has been none since the peer started. Undefined for earlier releases, which do not
-   * support trials.
-   */
-  trial?: Trial | null
-  /** Whether the listeners stay open until `vacate`. Undefined for earlier releases. */
-  isHeld?: boolean
+  /** The last trial start, or null if there has been none since the peer started. */
+  trial: Trial | null
+  /** Whether the listeners stay open until `vacate`. */
+  isHeld: boolean
   /** Whether the peer sandboxes hosted code, so that a trial has no network access. */
-  isConfined?: boolean
-  /** Whether the class appears in any upgrade that the peer knows. Undefined for earlier releases. */
-  isKnown?: boolean
-  /** Whether the class serves HTTP, so that `check` can configure its listeners. Undefined for earlier releases. */
-  isHttp?: boolean
-  /** Whether `describe` may find an application. Releases up to 0.7.0 omit this field, and do not know that request. */
-  mayBeApplication?: boolean
+  isConfined: boolean
+  /** Whether the class appears in any upgrade that the peer knows. */
+  isKnown: boolean
+  /** Whether the class serves HTTP, so that `check` can configure its listeners. */
+  isHttp: boolean
+  /** Whether `describe` may find an application. */
+  mayBeApplication: boolean
   /** For `describe`, the entries of an application's `data`, once the peer has its code. A slash marks a directory. */
   data?: readonly string[] | undefined
-  /** The names that a listener on loopback accepts besides localhost. Releases up to 0.8.0 omit this field. */
-  hostNames?: readonly string[]
+  /** The names that a listener on loopback accepts besides localhost. */
+  hostNames: readonly string[]
   /** Undefined if the class is not a server. */
   server?: ServerView | undefined
 }

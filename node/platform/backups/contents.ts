@@ -16,15 +16,11 @@ import { openReadable, walk, withPlace } from '../../base/files/held-directory.t
 import { allocatedBytes } from '../../base/files/state-files.ts'
 import { yieldTurn } from '../../base/os/event-loop.ts'
 import { unreadable } from '../../base/os/system-errors.ts'
-import { isReadableByEarlierReleases } from './earlier-releases.ts'
 
 const ABOUT = 'backup.json'
 const SUMS = 'SHA256SUMS'
 const DATA_SUMS = 'DATASUMS'
-/**
- * The newest backup format. Each backup uses the lowest format that suffices, so that earlier releases can restore it if
- * possible. Format 2 adds `DATASUMS` and file names that are not UTF-8. Format 3 adds the configuration files.
- */
+/** The format that is written. Format 2 has added `DATASUMS` and file names that are not UTF-8, and format 3 the configuration files. */
 const FORMAT = 3
 /** If the holes in a file exceed this size, they are excluded from its checksum. */
 const LARGE_HOLES = 64 * 1024 * 1024
@@ -83,12 +79,12 @@ export async function describe(backup: string, about: Omit<About, 'format' | 'li
     const hasHoles = status.size - allocatedBytes(status) > LARGE_HOLES
     lists[hasHoles ? DATA_SUMS : SUMS]!.push(`${formatSumLine(await hashFile(backup, path, hasHoles), path)}\n`)
   }
-  const isNew = lists[DATA_SUMS]!.length > 0 || files.some(({ path }) => !isReadableByEarlierReleases(path))
   for (const [name, lines] of Object.entries(lists))
     if (name === SUMS || lines.length > 0)
       writeFileSync(join(backup, name), lines.join(''), { flush: true, encoding: 'latin1' })
-  const format = about['configuration'] !== undefined ? 3 : isNew ? 2 : 1
-  writeFileSync(join(backup, ABOUT), `${JSON.stringify({ format, ...about, links }, null, 2)}\n`, { flush: true })
+  writeFileSync(join(backup, ABOUT), `${JSON.stringify({ format: FORMAT, ...about, links }, null, 2)}\n`, {
+    flush: true
+  })
   const sizes = new Map(files.map(({ status }) => [status.ino, status.size]))
   return [...sizes.values()].reduce((sum, size) => sum + size, 0)
 }

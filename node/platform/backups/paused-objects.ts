@@ -12,8 +12,7 @@ import { askPs, isStopped, signal, type TaskCounts, taskCounts } from '../../bas
 import { obstacle } from '../../base/os/system-errors.ts'
 import { ProcessRecords, processesOf } from '../../peer/processes/orphans.ts'
 import { takeTurn } from '../../peer/processes/pause-turn.ts'
-import { isMarked, markOfHost } from '../../peer/processes/process-mark.ts'
-import { findUnmarkedProcesses } from './earlier-releases.ts'
+import { markOfHost } from '../../peer/processes/process-mark.ts'
 
 const POLL_MS = 2
 /** How long to wait for the processes to stop. A process stops immediately unless it is waiting for disk I/O. */
@@ -106,9 +105,7 @@ export async function runningProcesses(
   const directory = join(data, 'host')
   const leaders = await new ProcessRecords(join(directory, 'processes')).running()
   if (process.platform !== 'linux') return leaders.map((pid) => -pid)
-  const found = await processesOf(markOfHost(directory), [...leaders, ...known], since)
-  if (since !== undefined || leaders.every(isMarked)) return found
-  return [...new Set([...found, ...findUnmarkedProcesses(data)])]
+  return await processesOf(markOfHost(directory), [...leaders, ...known], since)
 }
 
 /**

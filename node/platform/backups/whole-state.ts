@@ -56,15 +56,14 @@ export async function askAboutFiles(
 }
 
 export interface Doubts {
-  /** Describes the deleted files that the peer has not judged, as a peer of an earlier release cannot. They may hold data. */
+  /** Describes the deleted files that the peer has not judged, because it did not respond. They may hold data. */
   unjudged: string[]
   /** Says which objects the peer should have checked, but has not. */
   notes: string[]
 }
 
 /**
- * Only the peer knows where an open file once was, so it is asked to check now. A peer of an earlier release may never respond, and
- * is asked only if an object has a deleted file open.
+ * Only the peer knows where an open file once was, so it is asked to check now.
  * @throws Refusal DamagedStore
  */
 export async function checkNothingDeleted(

@@ -9,7 +9,6 @@ import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
-import { listWritable } from '../../../src/upgrade/application/volumes.ts'
 import { parseFile } from '../../peer/config/configuration-file.ts'
 import { readConfiguration } from '../../peer/config/configuration-loader.ts'
 import { pinnedOf } from '../../peer/config/http-address.ts'
@@ -105,30 +104,6 @@ export class RequestedSettings {
 
   has(name: FieldName): boolean {
     return name in this.given
-  }
-
-  /**
-   * @param release The number of the host's release, if it is known.
-   * @throws Refusal `Usage` if that release would not start with a permission, or with a listener that has no version.
-   */
-  checkRelease(host: string, release: string | undefined): void {
-    if (listWritable(this.given.allow ?? []).length > 0 && /^0\.[0-6]\./.test(release ?? ''))
-      throw new UsageRefusal(
-        'PeerTooOld',
-        `release ${release} on ${host} has no volumes, and does not accept write:PATH`,
-        {
-          fix: advise('repair', 'update the host first', upstart`host update ${host}`)
-        }
-      )
-    const unversioned = listenersOf(this.given).find((text) => pinnedOf(text)!.version === undefined)
-    if (unversioned === undefined || !/^0\.[0-4]\./.test(release ?? '')) return
-    throw new UsageRefusal(
-      'PeerTooOld',
-      `the listener ${unversioned} has no version, which release ${release} on ${host} needs`,
-      {
-        fix: advise('repair', 'update the host first', upstart`host update ${host}`)
-      }
-    )
   }
 
   /**
@@ -228,18 +203,14 @@ export const listChanged = (changes: Changes, present: Configuration): Field[] =
     .map(fieldOf)
     .filter(({ name, default: usual }) => name in present && !isDeepStrictEqual(changes[name] ?? usual, present[name]))
 
-/**
- * Returns whether a running peer has to restart for the changes to take effect.
- * @param release The number of the peer's release, if it is known.
- */
-export function needsRestart(changes: Changes, present: Configuration, release: string | undefined): boolean {
+/** Returns whether a running peer has to restart for the changes to take effect. */
+export function needsRestart(changes: Changes, present: Configuration): boolean {
   const isReloaded = ({ name }: Field): boolean => {
     // A peer that has joined needs these addresses only when it starts again.
     if (name === 'bootstrap') return true
     // A process that is running keeps its permissions, so only a restart takes one away.
-    if (name === 'allow') return release !== '0.1.0' && present.allow.every((one) => changes.allow?.includes(one))
-    if (name === 'labels') return !/^0\.[0-6]\./.test(release ?? '')
-    return ['proxy', 'gateway', 'ignoreOpenBy', 'mayBeOffMs'].includes(name)
+    if (name === 'allow') return present.allow.every((one) => changes.allow?.includes(one))
+    return ['labels', 'proxy', 'gateway', 'ignoreOpenBy', 'mayBeOffMs'].includes(name)
   }
   // Only root can bind a privileged port, which the unit does before it starts the peer.
   const open = new Set(listenersOf(present).map(addressOf))

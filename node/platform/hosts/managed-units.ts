@@ -2,8 +2,8 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
-import { advise, option, step, system, upstart } from '../../../src/remedy.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { advise, system, upstart } from '../../../src/remedy.ts'
 import { type Grant, parseEntries, parseGrant } from '../servers/root-agent/grants.ts'
 import { ACCOUNT_NAME, PACKAGE_NAME, UNIT_NAME } from '../servers/root-agent/requests.ts'
 import { isDynamicId, PRIVILEGED_GROUPS } from '../servers/root-agent/systemd.ts'
@@ -110,15 +110,9 @@ function describeUnfitAccount(
   return account?.hasSudo === true ? `${name} can become root with sudo on ${host}` : undefined
 }
 
-/** Adds entries to root's file, and enables the agent's socket. @throws Refusal if the installed release has no agent */
+/** Adds entries to root's file, and enables the agent's socket. */
 export async function writeGrants(remote: RemoteHost, host: string, added: ReadonlyMap<string, Grant>): Promise<void> {
   const facts = await remote.inspectAgent()
-  if (!facts.hasAgent)
-    throw new UsageRefusal('PeerTooOld', `the release of upstart-peer on ${host} cannot manage units`, {
-      fix: [
-        option('repair', null, step('update the host', upstart`host update ${host}`), step('run this command again'))
-      ]
-    })
   const present = parseGrants(facts, host)
   const grants = { ...present, ...Object.fromEntries(added) }
   if (!isDeepStrictEqual(grants, present)) await remote.writeGrants(`${JSON.stringify(grants, null, 2)}\n`)

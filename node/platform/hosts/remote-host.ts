@@ -60,7 +60,7 @@ export interface HostState {
   hasStore: boolean
   /** The checksum of the installed archive, if it is known. */
   checksum: string | undefined
-  /** The number of the installed release, such as 0.3.0, if it is known. The peer may still be running another release. */
+  /** The number of the installed release, such as 0.11.0, if it is known. The peer may still be running another release. */
   release: string | undefined
   root: string | undefined
   /** The peer's configuration, or undefined if no release is installed. It lacks the settings that the release does not know. */
@@ -165,9 +165,9 @@ export class RemoteHost {
     }
   }
 
-  async inspectAgent(): Promise<Pick<UnitFacts, 'grants'> & { hasAgent: boolean }> {
+  async inspectAgent(): Promise<Pick<UnitFacts, 'grants'>> {
     const facts = await this.#run('reading its managed units', ['inspect_agent'])
-    return { grants: facts.text('grants'), hasAgent: facts.has('agent') }
+    return { grants: facts.text('grants') }
   }
 
   /** @param account The account for hooks. By default, it is the unit's user. */

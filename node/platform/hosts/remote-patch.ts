@@ -12,10 +12,6 @@ const WATCH_SECONDS = 20
 /** What a host can do, and what has become of the last job that was started there. */
 export interface PatchJob {
   hasApt: boolean
-  /** Whether the installed release has the program that patches. */
-  hasPatcher: boolean
-  /** Whether that program keeps a record, and knows the options that came with it. The one of release 0.4.0 does not. */
-  hasRecord: boolean
   isRunning: boolean
   id: string | undefined
   /** Whether the host has booted since the job began. */
@@ -61,8 +57,6 @@ export class RemotePatch {
     const facts = await this.#run('reading the state of its updates', call)
     return {
       hasApt: facts.has('apt'),
-      hasPatcher: facts.has('patcher'),
-      hasRecord: facts.has('record'),
       isRunning: facts.has('running'),
       id: facts.text('id'),
       hasBooted: facts.text('started') !== facts.text('boot'),

@@ -16,7 +16,7 @@ export interface Update {
 }
 
 export interface OmittedUpdate extends Update {
-  /** `dependencies` means that the update would remove a package, or change one that has to stay. Release 0.4.0 gives no reason. */
+  /** `dependencies` means that the update would remove a package, or change one that has to stay. */
   reason?: 'hold' | 'phased' | 'not security' | 'dependencies'
 }
 

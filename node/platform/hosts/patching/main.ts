@@ -1,6 +1,6 @@
 /**
  * The program that `host patch` and its timers run on a host, as root. Its arguments are a step, that step's options, and the
- * packages that recipes name. The peer and its agent never run it. The commands of release 0.4.0 pass only `--refresh` and `--reboot`.
+ * packages that recipes name. The peer and its agent never run it.
  */
 import { parseArgs } from 'node:util'
 import { errorMessage } from '../../../../src/error-codes.ts'

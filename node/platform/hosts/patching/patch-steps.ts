@@ -25,9 +25,9 @@ export interface Survey extends UpdatePlan {
   replaced: Record<string, string[]>
   /** The units outside of the fleet that use replaced files. */
   otherUnits: string[]
-  /** Whether the last patch has failed or was interrupted. Release 0.4.0 omits this field. */
+  /** Whether the last patch has failed or was interrupted. */
   isUnfinished?: boolean
-  /** The managed units that have failed. Releases up to 0.5.0 omit this field. */
+  /** The managed units that have failed. */
   failedUnits?: string[]
 }
 

@@ -88,7 +88,7 @@ export async function serve(connection: Duplex, system: System): Promise<void> {
   session.close()
 }
 
-/** A peer of release 0.3.0 reads only `error`. */
+/** The field `error` marks a response as a failure, and has the whole message. */
 function describeFailure(error: Error): object {
   const problem = error.message
   if (error instanceof UnusableCommand) return { error: problem, isUnusable: true }

@@ -30,7 +30,7 @@ function adviseGrant(unit: string, { packages, hookUser }: z.infer<typeof missin
   return advise('repair', 'allow it', upstart`host add DESTINATION --manage ${unit} ${options}`)
 }
 
-/** The agents of earlier releases may send only `error`, which includes their advice. */
+/** The agent sends `problem` only if its error has a fix. */
 function parseFailure(
   unit: string,
   { error, problem = error, fix, missing, isTemporary, isUnusable }: Record<string, unknown>

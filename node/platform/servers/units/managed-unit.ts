@@ -134,7 +134,7 @@ export class ManagedUnit {
       return z.array(z.string()).parse(await this.request('compare-running', installation))
     } catch (error) {
       if (error instanceof AgentLost) throw error
-      // The agent of release 0.3.0 does not know this operation.
+      // A restart is the safe choice if the comparison fails.
       return [`the agent cannot tell what ${this.name} is running: ${(error as Error).message}`]
     }
   }

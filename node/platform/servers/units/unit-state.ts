@@ -10,7 +10,6 @@ export const unitStateSchema = z.object({
   Result: z.string(),
   Job: z.string(),
   MainPID: numberSchema,
-  /** The agent of release 0.3.0 reports neither of these. */
   ControlGroup: z.string().optional(),
   TasksCurrent: z.string().optional(),
   /** systemd gives each run of a unit a new id. */

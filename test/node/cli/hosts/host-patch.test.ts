@@ -35,7 +35,7 @@ const newHost = () => ({
     otherUnits: [],
     failedUnits: [] as string[]
   },
-  job: { hasApt: true, hasPatcher: true, hasRecord: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
+  job: { hasApt: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
   stage: 'rebooting',
   result: undefined as object | undefined,
   isReady: true,
@@ -272,17 +272,7 @@ describe('host patch', () => {
     assert.deepEqual(events, [])
   })
 
-  it('a host of release 0.4.0 gets only the options that it knows', async () => {
-    hosts.c.job.hasRecord = false
-    for (const options of [{ security: true }, { every: '03:00' }])
-      await assert.rejects(run(options), /upstart host update/)
-    await run()
-    assert.deepEqual(hosts.c.given!.flags, ['--reboot'])
-  })
-
-  it('a host without apt, or with an earlier release, is refused before any host changes', async () => {
-    hosts.c.job.hasPatcher = false
-    await assert.rejects(run(), /upstart host update/)
+  it('a host without apt, or whose peer is disabled, is refused before any host changes', async () => {
     hosts.c.isEnabled = false
     await assert.rejects(run(), /would not start after a reboot/)
     hosts.c.job.hasApt = false

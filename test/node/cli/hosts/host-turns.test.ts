@@ -48,7 +48,7 @@ describe('the order in which hosts are stopped', () => {
   })
 })
 
-describe('whether a host of an earlier release may be stopped', () => {
+describe('whether the group of a host is settled', () => {
   const member = (peer: string, object: object = {}, more: object = {}) => ({
     ...{ peer, missed: false, gone: false, ...more },
     objects: { Cart: { version: 1, serving: true, phase: 'idle', ...object } }

@@ -39,12 +39,6 @@ describe('the --set option of the host commands', () => {
     assert.throws(() => settings.changesFor('shop-1', earlier as Configuration), { name: 'Usage' })
   })
 
-  it('a listener without a version is refused for a release that would not start with it', async () => {
-    const settings = await RequestedSettings.parse(['proxy+=Desk=0.0.0.0:8080'])
-    for (const release of ['0.5.0', '0.10.0']) settings.checkRelease('shop-1', release)
-    assert.throws(() => settings.checkRelease('shop-1', '0.4.0'), { name: 'Usage' })
-  })
-
   it('C81: the URL for notifications is neither written to a host nor quoted', async () => {
     await assert.rejects(
       changesOf('notify=http://127.0.0.1/hook/T0KEN'),
@@ -54,14 +48,12 @@ describe('the --set option of the host commands', () => {
   })
 
   it('a peer restarts only for a change that it cannot reload', async () => {
-    const restarts = async (text: string, release = '0.3.0') => needsRestart(await changesOf(text), PRESENT, release)
+    const restarts = async (text: string) => needsRestart(await changesOf(text), PRESENT)
     for (const text of ['gateway+=Cart@1=0.0.0.0:8080', 'proxy=Web@2=0.0.0.0:80', 'proxy=', 'allow+=/a', 'drain=10s'])
       assert.equal(await restarts(text), false, text)
-    for (const text of ['proxy+=Web@1=0.0.0.0:443', 'allow=/a', 'allow=', 'drain=20s', 'label='])
+    for (const text of ['proxy+=Web@1=0.0.0.0:443', 'allow=/a', 'allow=', 'drain=20s'])
       assert.equal(await restarts(text), true, text)
-    assert.equal(await restarts('allow+=/a', '0.1.0'), true)
-    assert.deepEqual([await restarts('label+=a=b', '0.6.0'), await restarts('label+=a=b', '0.7.0')], [true, false])
-    for (const text of ['allow+=/a', 'label+=a=b']) assert.equal(await restarts(text, '0.10.0'), false, text)
+    assert.equal(await restarts('label+=a=b'), false)
   })
 
   it('an edit keeps comments and other settings, and repeating it changes nothing', async () => {
