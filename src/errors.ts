@@ -378,9 +378,10 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Run `upstart retry VERSION --discard-future` to restart the adapter without its state.'
   },
   PeerTooOld: {
-    meaning: 'The service file uses a key that the release of upstart-peer on one of its hosts does not support.',
+    meaning:
+      'A running peer has a release of upstart-peer that is too old for this one, or for a key of the service file.',
     retry: 'yes, once the peers have been updated',
-    fix: 'Run `upstart host update`, or remove the key.'
+    fix: 'Run `upstart host update` as the message says, or remove the key.'
   },
   HostNotPrepared: {
     meaning: 'A host lacks a secret or a permission that the service file asks for. Nothing has been built or sent.',
