@@ -4,6 +4,9 @@ import { checkReleases, findOldHosts } from '../../../../node/cli/fleet/old-host
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { isTooOld } from '../../../../src/supported-releases.ts'
+import { ContextFleet } from '../context-fleet.ts'
+
+let context: ContextFleet
 
 /** @param running the release with which each peer responds. Any other peer cannot be reached. */
 function fleetOf(running: Record<string, string>) {
@@ -14,8 +17,7 @@ function fleetOf(running: Record<string, string>) {
     }
     return { status, close: async () => undefined } as unknown as Connection
   }
-  // The stub does not look at the root.
-  return { connect, options: { root: import.meta.filename } }
+  return { connect, options: { root: context.path('.upstart/root.json') } }
 }
 
 const recordOf = (name: string, release: string | null, connected = false) => ({
@@ -29,7 +31,13 @@ const recordOf = (name: string, release: string | null, connected = false) => ({
 const statusOf = (more: object): Status =>
   ({ peer: 'own', name: 'own', release: '0.11.0', peers: [], fleetProblems: [], ...more }) as unknown as Status
 
-describe('the peers that are too old for a new version (SPEC J3)', () => {
+describe('the peers that are too old for a new version (SPEC J3)', function () {
+  this.timeout(60_000)
+  before(async () => {
+    context = await ContextFleet.create()
+  })
+  after(() => context.close())
+
   it('releases are compared by their numbers', () => {
     const releases = ['0.2.0', '0.9.0+1ddd5fb0', '0.10.0', '0.11.0+a02fc1c5', '0.100.0', '1.0.0', 'unknown', null]
     assert.deepEqual(releases.filter(isTooOld), ['0.2.0', '0.9.0+1ddd5fb0', '0.10.0'])

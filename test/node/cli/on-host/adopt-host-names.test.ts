@@ -21,10 +21,9 @@ describe('W3 the host names of a service that is adopted', () => {
       assert.deepEqual(await checkHostNames(LOOPBACK, {}, answering(answer)), [])
   })
 
-  it('get a note without a terminal, or if the peer is too old to list its names', async () => {
+  it('get a note without a terminal', async () => {
     const old = { addresses: [{ address: '::1', port: 8000 }] }
     assert.match((await checkHostNames(viewOf(), old, answering(undefined))).join(), /allowed-host/)
-    assert.match((await checkHostNames({ listeners: LOOPBACK.listeners }, {}, never)).join(), /allowed-host/)
   })
 
   it('do not matter to a listener that accepts any name', async () => {
