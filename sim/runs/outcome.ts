@@ -251,9 +251,8 @@ export function reportProgress(
   }
 }
 
-/** Whether a run makes the command fail. A wait that the time limit has cut short shows nothing about the roll-out's end. */
-export const hasFailed = ({ violations, waits }: Outcome): boolean =>
-  violations.length > 0 || waits?.hasFailed === true || waits?.mayEnd === true
+/** Whether a run makes the command fail. A roll-out that only waits has shown nothing, whether or not the wait may end. */
+export const hasFailed = ({ violations, waits }: Outcome): boolean => violations.length > 0 || waits !== undefined
 
 /**
  * Whether a run merely exceeded a time limit that the user chose. That is not a violation, because peers may just be soaking.

@@ -39,12 +39,12 @@ import {
   type UpgradeAction
 } from '../scenario.ts'
 import type { Enclosed, RealRehearsal } from './attachments.ts'
+import { loadSchedule } from './confined-schedule.ts'
 import { expandFaults } from './faults.ts'
 import type { PeerList } from './inventory.ts'
 import { buildInventory, listsRegions } from './inventory-fleet.ts'
 import { checkApprovals, describeVersions, nameVersion, operatorActions } from './operator.ts'
 import { PackedUpgrades } from './packed-upgrades.ts'
-import { evaluateModule } from './schedule-code.ts'
 import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
@@ -263,7 +263,7 @@ function upgradeAction(
     ...(real && { file: files.translate(index) }),
     ...(files.isApplication && { isRelease: true }),
     ...(simulate === undefined ? {} : { simulate }),
-    ...(Object.keys(code).length === 0 ? {} : { code: mapValues(code, evaluateModule) }),
+    ...(Object.keys(code).length === 0 ? {} : { code: mapValues(code, loadSchedule) }),
     pieces,
     pieceBytes,
     future: one.future ?? classes?.some((each) => each.future !== null) ?? true,

@@ -1,10 +1,11 @@
 /** A user's scheduling function in `upstart sim`: named directly or packed, and going, waiting or failing. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buildModules } from '../../../node/authoring/pack/modules/build.ts'
+import { findProgram } from '../../../node/base/os/processes.ts'
 import { createArchive } from '../../../node/peer/bundles/archive.ts'
 import { writeUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
@@ -70,8 +71,32 @@ describe('custom schedules in upstart sim', function () {
     assert.match(packed.text, /3 peers; finished after .*; 3 upgraded/)
     const { code, text } = await say(...SMALL, '--compare', `${go},${wait}`)
     assert.match(text, /schedule=wait seed 1: 3 peers; WAITING.*\nResult +finished +waiting\n/s)
-    assert.deepEqual([packed.code, code], [0, 0])
+    assert.deepEqual([packed.code, code], [0, 1])
   })
+
+  for (const [where, hidesBubblewrap] of [
+    ['on this machine', false],
+    ['without bubblewrap', true]
+  ] as const)
+    it(`packed code can neither read nor write the user's files ${where}`, async () => {
+      const diary = join(folder, 'diary')
+      await writeFile(diary, 'mine')
+      const path = await pack(
+        'curious',
+        `import { readFileSync, writeFileSync } from 'node:fs'
+        const attempt = (action) => { try { return action() } catch { return 'denied' } }
+        attempt(() => writeFileSync('${diary}', 'overwritten ${where}'))
+        export default () => ({ wait: 'diary: ' + attempt(() => readFileSync('${diary}', 'utf8')) })`
+      )
+      const { PATH } = process.env
+      if (hidesBubblewrap) {
+        await symlink(findProgram('mkfifo')!, join(folder, 'mkfifo'))
+        process.env['PATH'] = folder
+      }
+      const { text } = await say(...SMALL, '--upgrade', path).finally(() => Object.assign(process.env, { PATH }))
+      assert.match(text, /diary: denied/)
+      assert.equal(await readFile(diary, 'utf8'), 'mine')
+    })
 
   it('the code of a damaged bundle does not run', async () => {
     const path = await pack('damaged', "export default () => ({ wait: 'for Godot' })")
@@ -85,7 +110,7 @@ describe('custom schedules in upstart sim', function () {
 
   it('M18: a function that only waits ends the run as waiting, with its reason, even if it polls', async () => {
     const run = await play("export default () => ({ wait: 'for Godot', inMs: 60_000 })")
-    assert.deepEqual([run.code, run.outcome, run.violations, run.stuck.peers], [0, 'waiting', [], 0])
+    assert.deepEqual([run.code, run.outcome, run.violations, run.stuck.peers], [1, 'waiting', [], 0])
     assert.deepEqual(run.waiting, { './mine.ts says: for Godot': 3 })
     assert.deepEqual([run.waits?.peers, run.waits?.mayEnd], [3, false])
     assert.ok(run.endedAtMs < 15 * MINUTE, `${run.endedAtMs}`)
@@ -96,7 +121,7 @@ describe('custom schedules in upstart sim', function () {
   it('M18: peers that wait for a waiting canary are waiting too', async () => {
     const schedule = 'all: [{ canary: { fraction: 0.1, soak: 1m } }, { custom: ./mine.ts }]'
     const run = await play("export default () => ({ wait: 'for Godot' })", schedule)
-    assert.deepEqual([run.code, run.outcome, run.waits?.peers], [0, 'waiting', 3])
+    assert.deepEqual([run.code, run.outcome, run.waits?.peers], [1, 'waiting', 3])
     assert.match(run.waits!.why, /for Godot/)
   })
 
@@ -123,6 +148,7 @@ describe('custom schedules in upstart sim', function () {
     ["() => { throw new Error('no idea') }", /failed: no idea/],
     ["async () => { throw new Error('no idea') }", /failed: no idea/],
     ['() => new Promise(() => {})', /failed: it awaits a timer or I\/O/],
+    ['() => process.exit()', /failed: it has ended its process/],
     ['() => true', /failed: the function must return/]
   ] as const)
     it(`the function ${source} fails the run with its error`, async () => {
