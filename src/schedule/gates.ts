@@ -74,6 +74,15 @@ function hasApproval(condition: Condition): boolean {
   return alternatives.every(hasApproval) && childrenOf(condition).some(hasApproval)
 }
 
+/** Returns the time before which no host may begin, which is Infinity while every host needs an approval. */
+export function findEmbargoEnd(condition: Condition, isApproved: boolean): number {
+  if (condition.kind === 'manual') return isApproved ? 0 : Number.POSITIVE_INFINITY
+  if (condition.kind === 'at') return condition.timeMs
+  const ends = childrenOf(condition).map((one) => findEmbargoEnd(one, isApproved))
+  if (condition.kind === 'not' || ends.length === 0) return 0
+  return condition.kind === 'all' || condition.kind === 'sequence' ? Math.max(...ends) : Math.min(...ends)
+}
+
 /** Whether canaries or waves still come first once the version is approved. */
 function hasCohortsIfApproved(condition: Condition): boolean {
   const alternatives = condition.kind === 'any' ? condition.of.filter(isForAllHosts) : []

@@ -10,6 +10,7 @@ import { getOrInsert } from '../../../../../src/caches.ts'
 import { errorMessage, unlessMissing } from '../../../../../src/error-codes.ts'
 import { attempt, Refusal } from '../../../../../src/errors.ts'
 import { pendingVersion } from '../../../../../src/overlay/bundles/needed-bundles.ts'
+import { findEmbargoEnd } from '../../../../../src/schedule/gates.ts'
 import {
   type AssetsDescription,
   DESCRIPTION_FILE,
@@ -30,6 +31,8 @@ import { findTimeLeft, takeFitting } from './recent-releases.ts'
 import { chooseReleases, type ServedReleases } from './served-releases.ts'
 
 const TRY_AGAIN_MS = 30_000
+/** The clock may be set while a release waits for its time. */
+const EMBARGO_CHECK_MS = 60_000
 
 type ReleaseAssetsInit = Pick<Resources, 'options' | 'bundles'> & Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'>
 
@@ -133,6 +136,13 @@ export class ReleaseAssets {
     return written instanceof Refusal ? null : (written?.assets ?? null)
   }
 
+  /** Returns until when the schedule keeps a release from all hosts. Its files must not announce it earlier. */
+  #findEmbargoEnd({ entry, upgrade }: LineageVersion): number {
+    const { statements } = this.#init.core
+    if (statements.hastened(entry.hash)) return 0
+    return findEmbargoEnd(upgrade.schedule.when, statements.approved(entry.hash))
+  }
+
   /** Updates the order of the search. Returns undefined if this host serves no assets for the object. */
   #choose(object: string): ServedReleases | undefined {
     const { core } = this.#init
@@ -152,7 +162,8 @@ export class ReleaseAssets {
     const isOffered = (one: LineageVersion): boolean => {
       const entry = entryOf(one)
       const isFaulty = core.statements.abort(entry) !== undefined || core.isTakenBack(object, entry)
-      return !isFaulty || one === running || this.#seenRunning.has(entry) || store?.wasServed(entry) === true
+      const isWithheld = isFaulty || (next.includes(one) && this.#findEmbargoEnd(one) > Date.now())
+      return !isWithheld || one === running || this.#seenRunning.has(entry) || store?.wasServed(entry) === true
     }
     const prefixes = deciding.flatMap((one) => Object.keys(this.#describe(one)?.directories ?? {}))
     // The bundle of a release that was rolled back may be gone, and its stored paths are below its prefixes anyway.
@@ -191,7 +202,10 @@ export class ReleaseAssets {
     // The core may not have loaded its objects yet.
     const isKnown = core.objects.has(object) || core.removed.has(object)
     if (this.#isClosed || !isKnown) return
+    const now = Date.now()
     const releases = this.#choose(object)
+    for (const leftMs of releases?.next.map((one) => this.#findEmbargoEnd(one) - now) ?? [])
+      if (Number.isFinite(leftMs) && leftMs > 0) this.#updateWithin(Math.min(leftMs, EMBARGO_CHECK_MS))
     if (releases === undefined) {
       await this.#stores.get(object)?.keepOnly([])
       this.#stores.delete(object)

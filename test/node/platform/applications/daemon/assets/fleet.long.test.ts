@@ -175,4 +175,15 @@ describe('the assets of an application', function () {
     await deploy('eight', AT_ONCE)
     await until('the files are gone', () => !existsSync(site.at('a/assets/Shop')), BOUND_MS)
   })
+
+  it('the files of a release stay private until it is approved', async () => {
+    await deploy('nine', `${ASSETS}schedule: { all: [manual, { after: { delay: 1h } }] }\n`, '--for 1s', 6)
+    const { head } = await site.client.status()
+    await site.until('the hosts have the release', ({ peers }) =>
+      peers.some(({ name, objects }) => name === 'a' && objects['Shop']?.phase === 'waiting')
+    )
+    assert.equal(await get('a', 'app-nine.js'), 404)
+    await site.upstart(`approve ${head.version}`)
+    await untilGets('a', 'app-nine.js', 'nine')
+  })
 })
