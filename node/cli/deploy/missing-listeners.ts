@@ -56,7 +56,8 @@ function adviseOpening(
 ): ListenerAdvice {
   const local = `${pinned}=127.0.0.1:${port}`
   if (hosts === 'unmanaged') return { notes: [`${reason}. Start a peer with --${flag} ${local}`], next: [] }
-  if (hosts === 'practice' || isLocal)
+  // A gateway authenticates nobody and offers every method, so only its operator may choose to open it to other hosts.
+  if (hosts === 'practice' || isLocal || flag === 'gateway')
     return { notes: [reason], next: [formatCommand(upstart`host set ${flag}+=${local}`)] }
   return {
     notes: [`${reason}. The next command opens port ${port} to everyone who can reach the hosts`],

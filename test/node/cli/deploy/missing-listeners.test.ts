@@ -21,7 +21,7 @@ const listening = (name: string) => (status: Status) => {
 describe('a service without a listener', () => {
   it('gets the command that opens a free port on the hosts', () => {
     assert.deepEqual(advise('http', 'ssh').next, ['upstart host set proxy+=Shop@2=0.0.0.0:8080'])
-    assert.deepEqual(advise('get', 'ssh', listening('Mail')).next, ['upstart host set gateway+=Shop@2=0.0.0.0:8081'])
+    assert.deepEqual(advise('get', 'ssh', listening('Mail')).next, ['upstart host set gateway+=Shop@2=127.0.0.1:8081'])
   })
 
   it("gets the peer's flag if there are no hosts, but only if it is an HTTP service", () => {
