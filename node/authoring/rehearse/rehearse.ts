@@ -80,7 +80,7 @@ export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
 async function rehearseIn(work: string, init: RehearsalInit, files: readonly UpgradeFile[]): Promise<Rehearsal[]> {
   const upgrade = files[0]?.envelope
   const parents = await Promise.all(init.parents.map(readEntry))
-  await checkIsolation(upgrade!.content, init.sandbox)
+  await checkIsolation(upgrade!.content, init.sandbox, init.requests !== undefined)
   const observers = await readObservers(init)
   const found = await (init.state === undefined
     ? withoutState(upgrade!, parents, work)

@@ -49,10 +49,15 @@ type Measured = Record<'transformMs' | 'startMs' | 'stateBytes' | 'neededBytes' 
 const IDENTITY = { peer: 'rehearsal', group: null }
 
 /**
- * @throws Refusal if a migration or `check` hook would run without a sandbox and the operator has not explicitly allowed that, or if
- * the server stays under its own unit
+ * @param replays whether recorded requests are replayed
+ * @throws Refusal if code could reach real systems for lack of a sandbox and the operator has not explicitly allowed that, or if the
+ * server stays under its own unit
  */
-export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
+export async function checkIsolation(
+  { classes }: Manifest,
+  sandbox: 'none' | 'bwrap' | 'auto',
+  replays: boolean
+): Promise<void> {
   // This machine may have the secrets and the network with which the code would reach the real database.
   const sharing = classes.find((one) => decodeVersion(one).runHost !== undefined)
   if (sharing !== undefined)
@@ -68,15 +73,19 @@ export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'b
         fix: 'deploy the version; each host simulates the installation and runs "check" before its server stops'
       }
     )
+  const danger = describeDanger(classes, replays)
+  if (danger === undefined || sandbox !== 'auto' || (await resolveSandbox(sandbox)).bwrap !== null) return
+  throw new Refusal('Usage', `this host has no sandbox, so ${danger}`, {
+    fix: 'install bubblewrap, or pass --sandbox none on a host that cannot reach your real systems'
+  })
+}
+
+function describeDanger(classes: Manifest['classes'], replays: boolean): string | undefined {
   const server = classes.find((one) => decodeVersion(one).server !== undefined)
-  if (server === undefined || sandbox !== 'auto' || (await resolveSandbox(sandbox)).bwrap !== null) return
-  throw new Refusal(
-    'Usage',
-    `this host has no sandbox, so the migration and the check hook of ${server.to} could reach the real cluster`,
-    {
-      fix: 'install bubblewrap, or pass --sandbox none on a host that cannot reach the cluster'
-    }
-  )
+  if (server !== undefined) return `the migration and the check hook of ${server.to} could reach the real cluster`
+  if (replays) return 'the replayed requests could have effects again, such as sending email'
+  const networked = classes.find(({ needs }) => needs?.network === true)
+  return networked && `${networked.to} would use the network with a copy of its real data`
 }
 
 /**

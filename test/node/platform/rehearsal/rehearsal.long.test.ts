@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import type { Rehearsal } from '../../../../node/authoring/rehearse/result.ts'
 import { LARGE_DATABASE_BYTES } from '../../../../node/base/sqlite/file-format.ts'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { packVersions } from '../../library/forms/packed-versions.ts'
@@ -92,7 +93,8 @@ describe('the rehearsal of a program', function () {
     })
     await packVersions(directory, [source], [first])
     const line = 'rehearse v2.upgrade --parent v1.upgrade --state state --requests requests --work . --json'
-    const { code, out } = await inProcess(directory, line.split(' '), 'upstart')
+    const consent = (await trySandbox()).bwrap === null ? ['--sandbox', 'none'] : []
+    const { code, out } = await inProcess(directory, [...line.split(' '), ...consent], 'upstart')
     assert.ok(JSON.parse(out).objects, out)
     return { code, result: JSON.parse(out).objects[0] }
   }
