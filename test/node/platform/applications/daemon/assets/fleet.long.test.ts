@@ -183,7 +183,7 @@ describe('the assets of an application', function () {
       peers.some(({ name, objects }) => name === 'a' && objects['Shop']?.phase === 'waiting')
     )
     assert.equal(await get('a', 'app-nine.js'), 404)
-    await site.upstart(`approve ${head.version}`)
+    await site.upstart(`approve ${head.version} --root root.json --sign me --peer ${site.fleet.bootstrap[0]}`)
     await untilGets('a', 'app-nine.js', 'nine')
   })
 })
