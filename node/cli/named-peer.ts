@@ -26,7 +26,7 @@ export function findNamed<One extends Identified>(
   const [, name, end] = /^(\S*?) ?…(\w+)$/.exec(text.trim()) ?? [undefined, text.trim(), undefined]
   const found =
     end === undefined
-      ? peers.filter((one) => one.name === name || (name!.length >= LEAST_END && one.peer.endsWith(name!)))
+      ? peers.filter((one) => one.name === name || (name.length >= LEAST_END && one.peer.endsWith(name)))
       : peers.filter((one) => end.length >= LEAST_END && one.peer.endsWith(end) && (name === '' || one.name === name))
   // Peers that are still in the fleet take precedence, because a reinstalled host keeps its name but gets a new ID, so the name
   // may match two peers.

@@ -13,7 +13,6 @@ import type { WaitKind } from '../wait-kinds.ts'
 import { shortened } from '../waiting-times.ts'
 import { MILLION } from './bounds.ts'
 import { formatDuration, formatTime } from './duration.ts'
-import { withoutDeadline } from './earlier-releases.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
 import {
   countTime,
@@ -188,6 +187,10 @@ const countNeeded = ({ judged }: Cohort, { success }: CohortRules): number =>
 
 const describe = (cohort: Cohort, { version }: CohortRules): string =>
   `${cohort.name}: ${countRunning(cohort)} of ${cohort.judged.length} run version ${version}`
+
+/** Removes the suffix that `deadline` adds to a reason. */
+export const withoutDeadline = (sentence: string): string =>
+  sentence.replace(/; (until \S+ at the latest|from \S+ on peers go one by one all the same)$/, '')
 
 /** Omits the other peer's deadline, because readers would mistake it for this peer's deadline. */
 const nameAndReason = ({ peer, reason }: Candidate, what: string): string =>

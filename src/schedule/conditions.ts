@@ -92,7 +92,7 @@ function eitherOf(
     // In a sequence, the end of the last step is not known until that step has started.
     const steps = children[1]!.kind === 'sequence' ? children[1]!.of.length - 1 : 0
     const isLast = steps === 0 || latest!.progress[`${path}/1`] === steps
-    // Earlier releases parse both of these phrases (see `earlier-releases.ts`).
+    // Peers that quote this reason remove both phrases (see `withoutDeadline`).
     const until = isLast ? `until ${end} at the latest` : `from ${end} on peers go one by one all the same`
     return { ...first!.reason, sentence: `${first!.reason.sentence}; ${until}`, deadline }
   }

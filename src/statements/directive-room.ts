@@ -1,7 +1,5 @@
 /** Decides whether a fleet has room for further directives (SPEC T18). Peers and commands apply the same limits. */
 import { Refusal } from '../errors.ts'
-import { formatSome } from '../format.ts'
-import { option, step, upstart } from '../remedy.ts'
 import { type DirectiveBody, MAX_DIRECTIVES } from './statement.ts'
 
 type Counted = Pick<DirectiveBody, 'what' | 'role'>
@@ -24,20 +22,5 @@ export function refuseIfFull(active: readonly Counted[], added: Counted, count =
       added.what === 'remove'
         ? 'leave the service in place, or move the other services to a new fleet'
         : 'start or remove the offline hosts, and deploy a release of each service that the directives concern'
-  })
-}
-
-/** Releases 0.5.0 and 0.6.0 drop nothing, and would ignore a directive beyond their limit. @param names the peers that run them */
-export function refuseIfEarlierAreFull(
-  names: readonly string[],
-  held: readonly Counted[],
-  added: Counted,
-  count = 1
-): Refusal | undefined {
-  const shortage = names.length === 0 ? undefined : describeShortage(held, added, count)
-  if (shortage === undefined) return undefined
-  const problem = `the earlier release of upstart-peer on ${formatSome(names)} has no room for this command, because it never drops any of its ${shortage}`
-  return new Refusal('Oversize', problem, {
-    fix: [option('repair', null, step('update upstart-peer there', upstart`host update`))]
   })
 }

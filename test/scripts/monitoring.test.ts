@@ -1,15 +1,15 @@
 /** Checks that the package's alert rules and dashboard match the metrics that peers export. */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { FIGURES, Metrics } from '../../node/peer/dashboard/metrics.ts'
-import { withProblems } from '../../node/peer/status/problems/earlier-releases.ts'
 import type { PeerStatus, Status } from '../../node/peer/status/report/status.ts'
 import { assertFiring, hasPromtool, promtool, RULES, type Scrape } from '../harness/alerts.ts'
 import { removeDirectory } from '../harness/removal.ts'
-import { FakeFleet } from '../node/cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../node/cli/fake-fleet.ts'
 
 interface Panel {
   type: string
@@ -103,7 +103,7 @@ describe('monitoring', function () {
         for (const { objects } of status.peers)
           Object.assign(objects['IntSet']!, { version: 2, target: 0, phase: 'idle' })
         change(status)
-        return (await metrics.text(withProblems(status))).text
+        return (await metrics.text(assessed(status))).text
       }
       const calm = await tell(() => {})
       const other = (status: Status) => status.peers[1]!

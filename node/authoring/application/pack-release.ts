@@ -13,7 +13,6 @@ import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
 import { type ClassInForce, type LoadedEntry, splitBundle } from '../pack/rollback/former-code.ts'
 import { packWithRollback } from '../pack/rollback/pack-rollback.ts'
 import { gatherPieces } from './packed-release.ts'
-import { listUnsharing, refuseSharedRollback } from './peer-features.ts'
 import { findBreaking, listSameApi } from './release-adapters.ts'
 import {
   chooseShared,
@@ -39,8 +38,8 @@ type PackedRelease = Packed & { rollback: boolean }
 const MAX_LOADED_BYTES = 16 * 2 ** 20
 
 /** The schedule needs room for one more constraint, in addition to the guard that `pack` may add. */
-const mayShare = ({ history, definition }: Release): boolean =>
-  listUnsharing(history).length === 0 && definition.classes[0]!.schedule.constraints.length + 2 <= MAX_CONSTRAINTS
+const mayShare = ({ definition }: Release): boolean =>
+  definition.classes[0]!.schedule.constraints.length + 2 <= MAX_CONSTRAINTS
 
 async function findShared({ contents, history }: Release): Promise<SharedFiles> {
   const readable = await history.findReadable()
@@ -54,13 +53,9 @@ async function findShared({ contents, history }: Release): Promise<SharedFiles> 
 
 /** Whether the rollback leaves the files of the restored version in that version's bundle. */
 async function mayRefer(release: Release, restored: ServiceVersion): Promise<boolean> {
-  const { history, hosts } = release
-  if (decodeVersion(restored.upgrade).sharedCode.files.length > 0) {
-    refuseSharedRollback(restored.version, hosts)
-    return true
-  }
+  if (decodeVersion(restored.upgrade).sharedCode.files.length > 0) return true
   // The modules of upstart-peer 0.5.0, and those of other programs, look for their archive only next to themselves.
-  return mayShare(release) && (await history.recordOf(restored))?.files !== undefined
+  return mayShare(release) && (await release.history.recordOf(restored))?.files !== undefined
 }
 
 /** Downloads the modules of a version. A large archive is replaced with the name of the place where the peers have it. */
@@ -90,10 +85,10 @@ async function loadBundle({ entry, remote }: ServiceVersion, similar: Uint8Array
   return { ...entry, bundled: await splitBundle(Buffer.concat(await gatherPieces(remote, similar))) }
 }
 
-/** Downloads what a rollback that is built later needs of its target. It leaves the files in that version's bundle if the peers allow it. */
+/** Downloads what a rollback that is built later needs of its target. It leaves the files in that version's bundle if its modules allow it. */
 export async function loadRestored(history: ReleaseHistory, restored: ServiceVersion): Promise<LoadedEntry> {
   const isShared = decodeVersion(restored.upgrade).sharedCode.files.length > 0
-  const isReferable = listUnsharing(history).length === 0 && (await history.recordOf(restored))?.files !== undefined
+  const isReferable = (await history.recordOf(restored))?.files !== undefined
   return isShared || isReferable ? await loadModules(restored) : await loadBundle(restored, new Uint8Array())
 }
 

@@ -1,7 +1,7 @@
 /** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import { all, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
@@ -18,9 +18,6 @@ export interface ReleaseHosts {
   /** What the schedule selects the hosts by, or undefined if each host runs the service. */
   labels: Record<string, string> | undefined
 }
-
-/** The first release of upstart-peer whose peers can install and rehearse a service file. */
-const NEEDED_RELEASE = '0.5.0'
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
@@ -134,37 +131,11 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
   ...new Set(peers.map(({ architecture = process.arch }) => architecture))
 ]
 
-export { isAtLeast }
-
 /** Returns the hosts that may run a release of upstart-peer before the needed one. */
 export function listEarlierHosts({ peers }: ReleaseHosts, needed: string): PeerStatus[] {
   // An offline host cannot report its release, and must not hold the others back.
   const judged = peers.length === 1 ? peers : peers.filter(({ missed, release }) => !missed || release != null)
   return judged.filter((peer) => !isAtLeast(peer, needed))
-}
-
-/** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
-export function checkPeerReleases(hosts: ReleaseHosts): void {
-  const earlier = listEarlierHosts(hosts, NEEDED_RELEASE)
-  if (earlier.length === 0) return
-  // A peer that has just restarted knows the other peers before their reports arrive.
-  if (earlier.every(({ release }) => release == null))
-    throw new Refusal(
-      'Usage',
-      `nothing was signed, because it is not known which release runs on ${namesOf(earlier)}`,
-      {
-        fix: [
-          option('retry', null, step('run the command again in a moment')),
-          option('repair', 'if it is an earlier release', step('update the peers', upstart`host update`))
-        ]
-      }
-    )
-  const listed = earlier.map((peer) => `${nameOf(peer)} (${peer.release?.split('+')[0] ?? 'release not known'})`)
-  throw new UsageRefusal(
-    'PeerTooOld',
-    `nothing was signed, because a service file needs upstart-peer ${NEEDED_RELEASE} or newer on ${formatSome(listed.sort())}`,
-    { fix: advise('repair', 'update the peers', upstart`host update`) }
-  )
 }
 
 /** The schedule in the file is for releases. A first installation interrupts nothing, so only the choice of hosts applies to it. */

@@ -26,14 +26,13 @@ import { needsOtherHosts, planNamedHosts } from './named-hosts.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
-import { checkPeerFeatures, describeLackingProtections, describeUnsharing } from './peer-features.ts'
+import { checkPeerFeatures, describeUnconfinedHosts } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, findBreaking, planAdapters, readAdapters } from './release-adapters.ts'
-import { hashAsArchive, LEAST_SHARED_BYTES, measureArchived } from './release-archive.ts'
+import { hashAsArchive } from './release-archive.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleReleases } from './release-correction.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import {
-  checkPeerReleases,
   chooseHosts,
   describeIdleWorkers,
   listArchitectures,
@@ -163,15 +162,9 @@ function describeClass(service: ServiceFile, { files }: ReleaseContents, schedul
   return { object, schedule, ...(needs !== undefined && { needs }) }
 }
 
-const describeHosts = ({
-  service,
-  hosts,
-  history,
-  contents
-}: Pick<Release, 'service' | 'hosts' | 'history' | 'contents'>): string[] => [
+const describeHosts = ({ service, hosts }: Pick<Release, 'service' | 'hosts'>): string[] => [
   ...describeIdleWorkers(service, hosts),
-  ...describeLackingProtections(hosts),
-  ...(measureArchived(contents.files) >= LEAST_SHARED_BYTES ? describeUnsharing(history) : [])
+  ...describeUnconfinedHosts(hosts)
 ]
 
 function describeReplaced(correction: Correction | undefined) {
@@ -281,7 +274,6 @@ export async function planRelease(
   const { settings } = service
   const history = new ReleaseHistory(fleet, settings.name)
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
-  checkPeerReleases(hosts)
   checkPeerFeatures(service, hosts)
   const { migrateOnce } = settings
   const draft = draftRelease(service, history, hosts, options)
@@ -315,7 +307,7 @@ export async function planRelease(
     })
     return { ...release, isUnchanged: true, definition }
   }
-  const aborts = checkPassedAborts(fleet.status, history.object, hosts.peers)
+  const aborts = checkPassedAborts(fleet.status, history.object)
   const correction = await findCorrection(history, isRepeated ? previous!.version : undefined)
   const faulty = correction?.faulty ?? []
   const lost = await checkLost(history, faulty)

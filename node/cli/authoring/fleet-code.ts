@@ -68,9 +68,7 @@ export class FleetCode implements AsyncDisposable {
   async isLost(hash: string): Promise<boolean> {
     const status = this.#status
     const upgrade = status.log.find((one) => one.hash === hash)!
-    // Releases up to 0.4.0 publish no waits, and do not say which bundles are at hand.
-    const isObserved = status.peers.some(({ self, waits }) => self && waits !== undefined)
-    if (!isObserved || upgrade.available === true || listOtherHolders(status, upgrade).length > 0) return false
+    if (upgrade.available === true || listOtherHolders(status, upgrade).length > 0) return false
     this.#others ??= this.#askOthers()
     return !(await this.#others).some(({ log }) => log.some((one) => one.hash === hash && one.available === true))
   }

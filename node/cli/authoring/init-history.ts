@@ -83,7 +83,7 @@ const listClasses = ({ log }: Status, names: readonly string[] | undefined): Log
 /** Returns the names of the classes that are released from numbered directories, and not from a service file. */
 export function listNumbered(status: Status | undefined): string[] {
   if (status === undefined) return []
-  const isNumbered = (object: string): boolean => readKind(status.log, findNewestOf(status, object)!) === undefined
+  const isNumbered = (object: string): boolean => readKind(findNewestOf(status, object)!) === undefined
   return listClasses(status, undefined).flatMap(({ name, object }) => (isNumbered(object) ? name : []))
 }
 
@@ -119,7 +119,7 @@ export function replacementFor(
 }
 
 /** Summarizes the health of a version on all known peers. */
-function summarizeHealth({ health = [], peers, log }: Status, version: number) {
+function summarizeHealth({ health, peers, log }: Status, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))
   const isAdopted =
@@ -154,7 +154,7 @@ export function failureNotes(status: Status, names?: readonly string[]): string[
     const isUndoable = rollback === true && upgrade === status.log.at(-1)
     if (isUndoable && listHalting(status, version).length > 0)
       return `a rehearsal has halted version ${version}. To give its correction canaries and a rollback of its own, delete the new directory and ${advice}`
-    const isHalted = status.halts?.some((one) => one.version === version) === true && needsReplacement(status, upgrade)
+    const isHalted = status.halts.some((one) => one.version === version) && needsReplacement(status, upgrade)
     if (version >= firstReplaced || !(isHalted || summarizeHealth(status, version).isBarred)) return []
     return `version ${version} could not be installed on every peer, and the remaining peers cannot skip it. If the version is at fault, delete the new directory and ${advice}`
   })

@@ -51,7 +51,7 @@ export async function inspectHosts(text: string, contextFile: string | undefined
 
 /** Says which hooks of the tested recipe are missing from the fleet's services of this unit. */
 export async function listLacks(run: InitRun, status: Status | undefined, unit: string): Promise<string[]> {
-  if (status?.log.some(({ servers }) => servers?.some((one) => one.unit === unit)) !== true) return []
+  if (status?.log.some(({ servers }) => servers.some((one) => one.unit === unit)) !== true) return []
   const lacks = await withScratchDirectory('init', async (directory) => {
     const { paths } = await historyOfFleet(run, directory)
     const removed = status.log.flatMap(({ classes }) => classes.filter((one) => one.removed).map(({ name }) => name))

@@ -2,7 +2,7 @@
 
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
-import { advise, formatRemedy, upstart } from '../../../src/remedy.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { hasRole } from '../../../src/trust/root.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
@@ -12,7 +12,7 @@ import { undoesFunction } from '../../../src/upgrade/rollback-turns.ts'
 import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import { namesIn } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
-import { listAbsentMembers, listRostersOf, predatesRollbackTurns } from '../../peer/status/rollout/rollback-turns.ts'
+import { listAbsentMembers, listRostersOf } from '../../peer/status/rollout/rollback-turns.ts'
 import { askYesOrNo, printMessage, type Terminal } from '../command-output.ts'
 import { expiry } from '../options.ts'
 import { STATEMENT_DEFAULTS, sequenceAt } from '../rollout/statement.ts'
@@ -66,19 +66,10 @@ function describeTurns(status: Status, hosts: readonly PeerStatus[]): string {
 
 function listWarnings(status: Status, hosts: readonly PeerStatus[]): string[] {
   const absent = listAbsentMembers(status, hosts)
-  const earlier = hosts.filter(predatesRollbackTurns).map(({ peer }) => peer)
-  const warnings: string[] = []
-  if (absent.length > 0)
-    warnings.push(
-      `${namesIn(status, absent)} cannot be reached, and a group takes no turn while a member is down; --no-turns lets all peers go at once`
-    )
-  if (earlier.length > 0) {
-    const advice = formatRemedy(advise('repair', 'to prevent that, first run', upstart`host update`))
-    warnings.push(
-      `an earlier release of upstart-peer on ${namesIn(status, earlier)} stops the service without waiting for a turn; ${advice}`
-    )
-  }
-  return warnings
+  if (absent.length === 0) return []
+  return [
+    `${namesIn(status, absent)} cannot be reached, and a group takes no turn while a member is down; --no-turns lets all peers go at once`
+  ]
 }
 
 /** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */

@@ -19,7 +19,6 @@ import type { RemoteUpgrade } from '../../peer/bundles/remote-upgrade.ts'
 import type { FoundRollback } from '../../peer/bundles/rollback-code.ts'
 import { openUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import { readKind } from '../../peer/status/applications/logged-kind.ts'
-import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { adviseOnLostRollback } from '../../peer/status/remedies/lost-code.ts'
 import { nameRelease } from '../../peer/status/remedies/rollback-choice.ts'
 import { forbidRollback, listRefusingGroups } from '../../peer/status/remedies/server-rollback.ts'
@@ -169,7 +168,7 @@ export function findUndone(status: Status, name: string | undefined, to: string 
 
 /** Warns about the services that are in trouble and that the rollback does not touch, since the operator may have meant those. */
 function warnOfOthers(status: Status, undone: LoggedUpgrade): string[] {
-  const troubles = (status.concerns ?? []).filter(
+  const troubles = status.concerns.filter(
     ({ kind, object }) =>
       ['version', 'failed', 'halt'].includes(kind) &&
       object !== null &&
@@ -355,7 +354,7 @@ export async function undo(
   if (options.append === true && (name ?? options.to) === undefined)
     throw conflict('--append needs the name of a service')
   return await withConnection(connect, options, async (connection) => {
-    const status = withProblems(await connection.status())
+    const status = await connection.status()
     const found = findUndone(status, name, options.to)
     const { undone } = found
     checkStillNewest(undone, options)
@@ -373,7 +372,7 @@ export async function undo(
     if (objection !== undefined) throw objection
 
     // An application's repository gets no file, which could be as large as the application.
-    const isKeptAside = options.out === undefined && readKind(status.log, undone) !== undefined
+    const isKeptAside = options.out === undefined && readKind(undone) !== undefined
     const stem = `undo-${undone.version}`
     const path = isKeptAside ? keptUpgradePath(trust.fleet, stem) : (options.out ?? `${stem}.upgrade`)
     if (isKeptAside) await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
@@ -456,7 +455,7 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
 }
 
 function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes }: Manifest): Refusal {
-  const { version, replaces, aborted, servers = [] } = undone
+  const { version, replaces, aborted, servers } = undone
   const problem = `version ${version} (${namesOf(undone)}) was packed without a rollback`
   const hasOwnCode = classes.every((one) => one.from !== null && decodeVersion(one).repeats === undefined)
   const isLast = undone === status.log.at(-1) && listAbortsOf(status, undone).every((one) => one === undone)

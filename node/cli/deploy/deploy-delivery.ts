@@ -14,7 +14,6 @@ import type { ReleaseOptions } from '../../authoring/application/release-plan.ts
 import { unwritable } from '../../base/os/system-errors.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import { suspectOf } from '../../peer/status/health/fleet-health.ts'
-import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { findNewestOf } from '../../peer/status/remedies/version-remedies.ts'
 import type { Status, Suspect } from '../../peer/status/report/status.ts'
 import { describeShare } from '../../peer/status/rollout/forecast.ts'
@@ -279,7 +278,7 @@ export class Delivery {
     const { version, rollbackFile: path, correction } = this.#init
     const notUndone = (why: string, remedy: Remedy): Answer =>
       withNextSteps({ ...failed, text: `${failed.text}\n${share}, and was not rolled back: ${why}` }, remedy)
-    const status = withProblems(await this.#readAfterMigration())
+    const status = await this.#readAfterMigration()
     // An application is independent of the other services, so only a later release of its own keeps it from being rolled back.
     const failing = status.log.find((one) => one.version === version)
     const name = failing?.application === undefined ? undefined : failing.classes[0]!.name

@@ -114,7 +114,7 @@ export function omitQuoted(output: readonly string[], causes: readonly string[])
 const splitLine = (line: string, width: number): string[] =>
   line.length <= width || width < 1 ? [line] : [line.slice(0, width), ...splitLine(line.slice(width), width)]
 
-const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast, halt }: WaitResult): boolean =>
+const isExplainedByOutput = ({ fleetProblems }: Status, { forecast, halt }: WaitResult): boolean =>
   isAcceptable(halt ?? undefined) ||
   fleetProblems.some(({ key, kind }) => ['unhealthy', 'migration-failed'].includes(kind) && forecast.keys.includes(key))
 

@@ -133,22 +133,19 @@ class ServicePlanner {
   }
 
   async #planMembers(): Promise<MemberPlan[]> {
-    const { object, upgrade } = this.#target
+    const { object } = this.#target
     const isElsewhere = ({ objects: { [object]: own } }: PeerStatus): boolean =>
       own !== undefined && isPlacedElsewhere(own)
     const peers = this.#input.status.peers.filter((peer) => !isGone(peer) && !isElsewhere(peer))
     const missed = peers.filter((peer) => peer.missed).map(nameOf)
     if (missed.length > 0) this.#unknown.add(`the present state of ${formatSome(missed)}, which cannot be reached`)
-    const isEarlier = (peer: PeerStatus): boolean =>
-      decodeVersion(upgrade).server !== undefined && peer.repairsInTurn !== true
     const plans: MemberPlan[] = []
-    for (const alike of Map.groupBy(peers, (one) => `${one.objects[object]?.entry ?? ''} ${isEarlier(one)}`).values()) {
+    for (const alike of Map.groupBy(peers, (one) => one.objects[object]?.entry).values()) {
       const old = this.#findPredecessor(alike[0]!)
       const from = old?.version ?? (alike[0]!.objects[object]?.version || null)
-      const verdict =
-        old === undefined && from !== null ? unreadable(from) : await this.#judge(old, isEarlier(alike[0]!))
+      const verdict = old === undefined && from !== null ? unreadable(from) : await this.#judge(old)
       if (verdict.triedHooks.length > 0) this.#unknown.add('whether the hooks pass their trial')
-      plans.push({ peers: alike.map(({ peer, name = null }) => ({ peer, name })), from, ...verdict })
+      plans.push({ peers: alike.map(({ peer, name }) => ({ peer, name })), from, ...verdict })
     }
     return plans
   }
@@ -167,12 +164,13 @@ class ServicePlanner {
     return stops.findLast((one) => one.version < version) ?? held
   }
 
-  async #judge(old: Version | undefined, isEarlier: boolean): Promise<Verdict> {
+  async #judge(old: Version | undefined): Promise<Verdict> {
     const target = this.#target
     const isServer = decodeVersion(target.upgrade).server !== undefined
     if (old === undefined) {
-      const { triedHooks, isTrialAdvisory } =
-        isServer && !isEarlier ? await compareVersions(undefined, (await this.#read(target))!, false) : UNTRIED
+      const { triedHooks, isTrialAdvisory } = isServer
+        ? await compareVersions(undefined, (await this.#read(target))!, false)
+        : UNTRIED
       const changes = ['it is installed wherever the schedule selects the peer']
       return { changes, restarts: false, reasons: ['a first version stops nothing'], triedHooks, isTrialAdvisory }
     }
@@ -188,11 +186,11 @@ class ServicePlanner {
     const changes = listSignedChanges(old.upgrade, target.upgrade, migrates)
     if (!isServer || decodeVersion(old.upgrade).server === undefined)
       return { changes: ['the code is replaced', ...changes], restarts: true, reasons: [], ...UNTRIED }
-    const verdict = await this.#judgeServer(old, migrates, isEarlier)
+    const verdict = await this.#judgeServer(old, migrates)
     return { ...verdict, changes: [...changes, ...verdict.changes] }
   }
 
-  async #judgeServer(old: Version, migrates: boolean, isEarlier: boolean): Promise<Verdict> {
+  async #judgeServer(old: Version, migrates: boolean): Promise<Verdict> {
     const before = await this.#read(old)
     const next = (await this.#read(this.#target))!
     if (before === undefined) return unreadable(old.version)
@@ -205,13 +203,6 @@ class ServicePlanner {
     } = await compareVersions(before, next, migrates)
     const trial = { triedHooks, isTrialAdvisory }
     const changes = [...fields.filter((field) => field !== 'packages').map((field) => `"${field}"`), ...files]
-    if (isEarlier) {
-      // A peer of an earlier release cannot say what other peers support, and a peer's release may not have arrived yet.
-      const present = this.#input.status.peers.filter((peer) => !isGone(peer))
-      const isKnown = present.every(({ self, repairsInTurn, release }) => repairsInTurn || (!self && release != null))
-      const reason = 'peers of release 0.3.0 and earlier always restart, and try no hooks'
-      return { changes, restarts: isKnown || reasons.length > 0 || null, reasons: [...reasons, reason], ...UNTRIED }
-    }
     if (reasons.length > 0) return { changes, restarts: true, reasons, ...trial }
     const { unit } = decodeMarkers(next.upgrade.schedule)
     const installed = decodeMarkers(old.upgrade.schedule).unit?.packages ?? {}

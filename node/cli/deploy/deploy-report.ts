@@ -16,7 +16,6 @@ import { countdown } from '../../peer/process-protocol/deadlines.ts'
 import { describeEarlyExits } from '../../peer/status/applications/early-exits.ts'
 import { describeForcedStops } from '../../peer/status/applications/forced-stops.ts'
 import { describeEvictions } from '../../peer/status/applications/kept-copies.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
 import { listRehearsals } from '../../peer/status/report/rehearsal-status.ts'
 import type { Forecast, PeerStatus, Status } from '../../peer/status/report/status.ts'
 import type { Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
@@ -40,12 +39,7 @@ import { readRoot } from '../options.ts'
 import { openPeerProgress, type PeerProgress } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { forecastDeployment } from '../rollout/obstacles.ts'
-import {
-  describeMinReadyGaps,
-  describeMissingRollbacks,
-  describeServers,
-  describeUncheckedReplacement
-} from '../rollout/server-summary.ts'
+import { describeMissingRollbacks, describeServers, describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
 import {
@@ -109,7 +103,6 @@ export class DeployReport {
     const isDryRun = this.#steps.options.dryRun === true
     const names = definition.classes.map(({ to }) => to).join(', ')
     this.#steps.say(`${isDryRun ? 'checking' : 'deploying'} ${names}, version ${definition.version}, from ${source}`)
-    this.#warn(describeMinReadyGaps(definition, status))
     // The plan of a dry run says this itself.
     if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
     if (definition.replaces.length > 0) this.#warn(describeUncheckedReplacement(status, definition.classes))
@@ -290,7 +283,7 @@ export class DeployReport {
       return withNotes(known, [`the rehearsals and the listeners were not checked: ${status.problem}`])
     }
     for (const line of describeRehearsals(status, version)) steps.detail(line)
-    const rehearsals = listRehearsals(status, version).map(({ peer: { peer, name = null }, object, result }) => {
+    const rehearsals = listRehearsals(status, version).map(({ peer: { peer, name }, object, result }) => {
       return { peer, name, object, ...result }
     })
     const warnings = status.alarms
@@ -304,7 +297,7 @@ export class DeployReport {
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)
     this.endStep()
-    const problems = status.fleetProblems?.filter(({ key }) => waited.forecast.keys.includes(key)) ?? []
+    const problems = status.fleetProblems.filter(({ key }) => waited.forecast.keys.includes(key))
     if (this.#hasToldMigrationWait && problems.some(({ kind }) => kind === 'migration-waits'))
       return {
         ...answer,
@@ -339,19 +332,19 @@ export class DeployReport {
     const { notes, next } = this.#closing
     const isPractice = hostKindOf(steps) === 'practice'
     const isCovered = notes.length + urls.length > 0
-    const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && isCovered)
+    const aboutListeners = status.fleetProblems.filter(({ kind }) => kind === 'no-listener' && isCovered)
     const { following = [] } = waited.forecast
     const others = waited.otherConcerns
-      .filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
+      .filter(({ keys }) => !aboutListeners.some(({ key }) => keys.includes(key)))
       .filter(({ kind, peers }) => kind !== 'peer' || !peers.every((peer) => following.includes(peer)))
     const remarks = [
       ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
-      ...unobservedIn(status).map(({ text }) => text),
+      ...status.unobserved.map(({ text }) => text),
       ...noteUncalledCode(status, manifest.version),
       ...describeServers(manifest)
     ]
     const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]
-    const canaries = (status.canaries ?? []).filter(
+    const canaries = status.canaries.filter(
       ({ object, peers }) => !peers.every((peer) => this.#watch?.covers(object, peer))
     )
     const rollout = summarizeRollout({ ...status, canaries }, this.#definition)

@@ -80,7 +80,7 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
  */
 export function summarizeForecast(forecast: Forecast, status: Status, areHostsIndependent = false): string {
   const { state, text, cause, of } = forecast
-  const { concerns = [] } = status
+  const { concerns } = status
   if (state === 'needs-operator') return `the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`
   if (of === 0) return text
   const isOffline = (id: string): boolean => status.peers.some(({ peer, missed }) => peer === id && missed)
@@ -124,7 +124,7 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     if (from !== null && status.peers.some(({ workers }) => workers?.[object ?? to] !== undefined))
       evidence.unchecked.push(`the jobs of ${to}, because workers are not rehearsed`)
   }
-  for (const { served, unreported, version: tested } of status.canaries ?? []) {
+  for (const { served, unreported, version: tested } of status.canaries) {
     if (tested !== version) continue
     if (served > 0) evidence.checked.push(`${formatCount(served, 'real call')} on the canaries`)
     else evidence.unchecked.push(`real traffic, because the canaries ${unreported > 0 ? 'reported' : 'had'} none`)

@@ -96,7 +96,7 @@ export function warnOfUncomparedReads(all: readonly PeerRehearsal[], className: 
 }
 
 /** Returns a note for each class whose canaries have served only the clients of earlier versions, with the old class. */
-export function noteUncalledCode({ canaries = [], log }: Status, version: number): string[] {
+export function noteUncalledCode({ canaries, log }: Status, version: number): string[] {
   const { classes = [] } = log.find((one) => one.version === version) ?? {}
   const isUncalled = (object: string): boolean =>
     canaries.some((one) => one.object === object && one.version === version && one.isNewCodeUncalled && one.served > 0)

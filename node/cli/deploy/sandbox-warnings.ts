@@ -3,11 +3,8 @@
 import { formatSome } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { isAtLeast, isGone, nameOf } from '../../peer/status/report/peer-status.ts'
+import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
-
-/** The first release of upstart-peer whose peers compare the data of a migration that they could not rehearse. */
-const COMPARES = '0.10.0'
 
 const FIX = `To get a sandbox, install bubblewrap there and restart the peer; "${formatCommand(upstart`doctor`)}" on that host says what else it needs`
 
@@ -17,10 +14,7 @@ function describeHosts(service: string, hosts: readonly PeerStatus[], hasData: b
   if (hosts.length === 0) return []
   const unchecked = `without a sandbox on ${namesOf(hosts)}, the responses of ${service}, its rollback and migrations at its start are not checked there`
   if (!hasData) return [`${unchecked}. ${FIX}`]
-  const earlier = hosts.filter((one) => !isAtLeast(one, COMPARES))
-  const compared = earlier.length < hosts.length ? '. What "migrate" changes is compared while requests wait' : ''
-  const uncompared = `upstart-peer on ${namesOf(earlier)} does not notice if "migrate" destroys data, until you run "${formatCommand(upstart`host update`)}"`
-  return [`${unchecked}${compared}. ${FIX}`, ...(earlier.length > 0 ? [uncompared] : [])]
+  return [`${unchecked}. What "migrate" changes is compared while requests wait. ${FIX}`]
 }
 
 /** Returns the warnings for each application that is to be rehearsed, and that runs on such a host. */

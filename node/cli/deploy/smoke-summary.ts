@@ -20,8 +20,8 @@ function describeOutcome(status: Status, { state, peers, wasOnlyRedirected }: Sm
 
 /** Counts the requests of the canaries, or those of all hosts if the schedule has none. */
 function countRequests({ canaries, peers }: Status, object: string, version: number): number {
-  const ofCanaries = canaries?.find((one) => one.object === object && one.version === version)?.served
-  const reports = peers.flatMap(({ traffic }) => traffic?.[object] ?? []).filter((one) => one.version === version)
+  const ofCanaries = canaries.find((one) => one.object === object && one.version === version)?.served
+  const reports = peers.flatMap(({ traffic }) => traffic[object] ?? []).filter((one) => one.version === version)
   return ofCanaries ?? reports.reduce((sum, { served }) => sum + served, 0)
 }
 

@@ -81,7 +81,7 @@ export class TrafficWatch {
 
   observe(status: Status): void {
     for (const peer of status.peers)
-      for (const [object, report] of Object.entries(peer.traffic ?? {}))
+      for (const [object, report] of Object.entries(peer.traffic))
         this.#observeReport({ peer, object }, report, Date.parse(status.at))
   }
 
@@ -157,10 +157,10 @@ export class TrafficWatch {
     if (status.log.find((one) => one.version === version)?.application === undefined) return false
     const { limitMs } = this.#readDemands(status, object)
     const { peers: canaries = [] } =
-      status.canaries?.find((one) => one.object === object && one.version === version) ?? {}
+      status.canaries.find((one) => one.object === object && one.version === version) ?? {}
     return status.peers.some((peer) => {
       if (peer.peer === last.peer || !canaries.includes(peer.peer)) return false
-      const report = peer.traffic?.[object]
+      const report = peer.traffic[object]
       if (report?.version !== version || report.served === 0) return false
       if (exceedsLimits(report.recent, report.baseline ?? NO_FAILURES)) return false
       return Date.parse(status.at) - upgradedAt({ peer, object }) >= limitMs
@@ -181,7 +181,7 @@ export class TrafficWatch {
       const hosts = listHosted(status, object).filter(({ missed }) => isAwaited || !missed)
       if (hosts.some(({ objects }) => objects[object]?.version !== version)) continue
       if (hosts.every((peer) => this.#wasSettled(status, { peer, object }))) continue
-      const health = healthOfVersion(status.health ?? [], object, version)
+      const health = healthOfVersion(status.health, object, version)
       const fault = health?.cases.find(({ symptom, isExplained }) => symptom in CAUSES && isExplained !== true)
       if (fault === undefined) continue
       const { symptom, reason: text, peer } = fault
@@ -199,8 +199,8 @@ export class TrafficWatch {
   summarize(status: Status): Evidence[] {
     const isUnmentioned = (object: string): boolean =>
       !this.#results.has(object) &&
-      status.canaries?.some((one) => one.object === object && one.version === this.#version) !== true &&
-      listHosted(status, object).every((peer) => peer.traffic?.[object]?.served === 0)
+      !status.canaries.some((one) => one.object === object && one.version === this.#version) &&
+      listHosted(status, object).every((peer) => peer.traffic[object]?.served === 0)
     const idle = this.#listObjects(status).some(isUnmentioned) ? ['real traffic, because none was reported lately'] : []
     return [...[...this.#results.values()].map(({ evidence }) => evidence), { unchecked: idle }]
   }

@@ -3,7 +3,6 @@
 import { Refusal } from '../../../src/errors.ts'
 import { advise, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import { wrapped } from '../../base/os/text-layout.ts'
-import { remedyOf } from '../../peer/status/earlier-releases.ts'
 import { isOffAsAllowed } from '../../peer/status/report/absent-hosts.ts'
 import { isGone } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus } from '../../peer/status/report/status.ts'
@@ -106,7 +105,7 @@ function formatFindings(findings: readonly Finding[], columns: number): string {
     const line = `${MARKS[grade]} ${about.padEnd(width)}  ${inColumn(text)}`
     return mend === null
       ? [line]
-      : [line, ...remedyLines(remedyOf({ fix: mend, remedy }), columns, `${' '.repeat(indent)}fix: `)]
+      : [line, ...remedyLines(remedy ?? advise('repair', mend), columns, `${' '.repeat(indent)}fix: `)]
   })
   const count = (wanted: Finding['grade']): number => findings.filter(({ grade }) => grade === wanted).length
   const counts = [

@@ -6,9 +6,7 @@
 import { partsOfRecord } from '../../../src/errors.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { remedyOf } from '../../peer/status/earlier-releases.ts'
 import { KEPT_STATE } from '../../peer/status/health/kept-state-problems.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
 import { seeExplanation, seeOutput } from '../../peer/status/remedies/peer-remedies.ts'
 import { isDown, isPlacedElsewhere, isSwitching } from '../../peer/status/report/peer-status.ts'
 import type { Concern, ConcernKind } from '../../peer/status/report/status.ts'
@@ -18,20 +16,16 @@ import { bad, concerning, type Finding, good, poor } from './finding.ts'
 /** The problems come before the lines about objects, so that `distinct` prefers a problem's cause and fix. */
 export const reportFindings = (report: ConcernsReport): Finding[] => [
   ...Object.entries(report.objects).flatMap(([name, object]) => checkPermission(report, name, object)),
-  ...(report.concerns ?? []).map((concern) => concernFinding(concern, aboutOf(concern, report))),
-  ...unobservedIn(report).map((gap) => poor('not known', gap.text, remedyOf(gap))),
+  ...report.concerns.map((concern) => concernFinding(concern, aboutOf(concern, report))),
+  ...report.unobserved.map((gap) => poor('not known', gap.text, gap.remedy)),
   ...Object.entries(report.objects).flatMap(([name, object]) => describeObject(report.peer, name, object))
 ]
 
 export const concernFinding = (
-  { grade, affectsClients, text, cause, fix, remedy, keys }: Concern,
+  { grade, affectsClients, text, cause, remedy, keys }: Concern,
   about: string
 ): Finding => ({
-  ...(grade === 'bad' || affectsClients === true ? bad : poor)(
-    about,
-    cause === null ? text : `${text}: ${cause}`,
-    remedy ?? fix
-  ),
+  ...(grade === 'bad' || affectsClients ? bad : poor)(about, cause === null ? text : `${text}: ${cause}`, remedy),
   keys
 })
 
@@ -46,7 +40,7 @@ const NAMED_KINDS: ReadonlyMap<string | undefined, string> = new Map([
   ['backup', 'backup']
 ])
 
-function aboutOf({ kind, peers, object, keys = [] }: Concern, { peer, fleetProblems = [] }: ConcernsReport): string {
+function aboutOf({ kind, peers, object, keys }: Concern, { peer, fleetProblems }: ConcernsReport): string {
   if (kind === 'root') return kind
   if (peers.join() !== peer) return 'fleet'
   const named = NAMED_KINDS.get(fleetProblems.find(({ key }) => key === keys[0])?.kind)
@@ -56,11 +50,7 @@ function aboutOf({ kind, peers, object, keys = [] }: Concern, { peer, fleetProbl
 }
 
 /** The status cannot take a command from another peer, so it names no value for `--allow`. The examined peer's own reason does. */
-function checkPermission(
-  { peer, fleetProblems = [] }: ConcernsReport,
-  name: string,
-  object: ExaminedObject
-): Finding[] {
+function checkPermission({ peer, fleetProblems }: ConcernsReport, name: string, object: ExaminedObject): Finding[] {
   const { problem, fix } = partsOfRecord(object)
   if (object.why?.kind !== 'allow' || fix === undefined) return []
   const held = fleetProblems.filter(

@@ -6,8 +6,6 @@
 import { shortPeer } from '../../../src/format.ts'
 import { formatCommand, type RemedyStep, upstart } from '../../../src/remedy.ts'
 import { hostAndPort } from '../../peer/network/dial-failure.ts'
-import { remedyOf } from '../../peer/status/earlier-releases.ts'
-import { withRemedies } from '../../peer/status/problems/earlier-releases.ts'
 import { signRoster } from '../../peer/status/remedies/peer-remedies.ts'
 import { isOffAsAllowed } from '../../peer/status/report/absent-hosts.ts'
 import { isGone, nameIn, namer } from '../../peer/status/report/peer-status.ts'
@@ -33,7 +31,7 @@ export interface Asked {
 }
 
 export async function peerFindings({ own, neighbours, found = [], release }: Asked): Promise<Finding[]> {
-  const status = withRemedies(own.status)
+  const { status } = own
   const members = unreachedMembers([status, ...neighbours.map((one) => one.status), ...found])
   const { lastBackupAt } = status.peers.find(({ self }) => self) ?? {}
   // A probe takes the place of a problem only if it has found out more than the status, so the remedies are otherwise the same.
@@ -59,10 +57,10 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
 }
 
 /** Returns the unreachable peers for which the status has a remedy other than running this command. */
-function listAdvised({ concerns = [], fleetProblems = [] }: Status): Set<string> {
+function listAdvised({ concerns, fleetProblems }: Status): Set<string> {
   const isDoctor = ({ command }: RemedyStep): boolean =>
     command != null && formatCommand(command) === formatCommand(upstart`doctor`)
-  const keys = new Set(concerns.filter((one) => !remedyOf(one)[0]?.steps.some(isDoctor)).flatMap((one) => one.keys))
+  const keys = new Set(concerns.filter((one) => !one.remedy[0]?.steps.some(isDoctor)).flatMap((one) => one.keys))
   const problems = fleetProblems.filter(({ kind }) => kind === 'unreachable' || kind === 'alone')
   return new Set(problems.filter(({ key }) => keys.has(key)).flatMap(({ peers }) => peers))
 }
@@ -72,7 +70,7 @@ function checkNeighbours({ neighbours, peers, joined }: Status, advised: Readonl
   const text = `connected to ${neighbours.length} of ${known} other known peers`
   if (neighbours.length > 0) return [good('neighbours', text)]
   if (advised.size > 0) return []
-  if (joined === false)
+  if (!joined)
     return [bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the bootstrap peers')]
   if (known > 0 && peers.filter(isOffAsAllowed).length === known)
     return [good('neighbours', 'all other known peers are offline, as may-be-off allows')]
@@ -103,7 +101,7 @@ async function checkPort(address: string): Promise<Finding> {
 }
 
 /** This is no problem by itself, because the peer announces the addresses that its connections use. */
-function describeOmittedAddresses({ addresses, omittedAddresses = [] }: Status): Finding[] {
+function describeOmittedAddresses({ addresses, omittedAddresses }: Status): Finding[] {
   if (omittedAddresses.length === 0) return []
   const omitted = omittedAddresses.map(hostAndPort).join(', ')
   const text = `the peer can announce only ${addresses.length} addresses, and leaves out ${omitted}; if other hosts need one of these, pass it with --announce`
@@ -157,7 +155,7 @@ function describeBundles({ peer, bundles: { usedBytes, quotaBytes } }: Status): 
 
 /** Reports the serious problems that a member has told this command about, although the examined peer cannot reach that member. */
 function reportOwnProblems(member: Status): Finding[] {
-  const { peer, concerns = [] } = withRemedies(member)
+  const { peer, concerns } = member
   return concerns
     .filter((one) => one.grade === 'bad' && one.peers.join() === peer)
     .map((one) => concernFinding({ ...one, text: `${nameIn(member, peer)} itself reports: ${one.text}` }, 'fleet'))

@@ -14,7 +14,7 @@ import { bad, concerning, type Finding, good } from './finding.ts'
 /** @param data the peer's data directory, if the command runs on its host */
 export async function testNotification(connection: Connection, data: string | undefined): Promise<Finding> {
   const token = data === undefined ? null : (await readLocalToken(data)).token
-  const { peer, name = null } = await connection.status()
+  const { peer, name } = await connection.status()
   const sender = nameOf({ peer, name })
   const result = await connection.testNotification(token).catch(toRefusal)
   const failed = (why: string, fix: Parameters<typeof bad>[2]): Finding =>

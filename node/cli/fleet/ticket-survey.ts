@@ -173,7 +173,7 @@ export class TicketSurvey {
       for (const address of record.addresses) known.addresses.add(address)
       if (record.connected && !record.self) known.neighbours.push(status.peer)
       if (record.excluded) known.departed = 'it was excluded from its group'
-      else if (record.left || record.leaving === true || isGone(record)) known.departed = 'it has left the fleet'
+      else if (record.left || record.leaving || isGone(record)) known.departed = 'it has left the fleet'
     }
     for (const roster of status.rosters)
       if (roster.number >= (this.#rosters.get(roster.group)?.number ?? 0)) this.#rosters.set(roster.group, roster)
@@ -196,7 +196,7 @@ export class TicketSurvey {
   /** Adds the members listed in rosters. This is how members with expired tickets are found, since no peer keeps a record of them. */
   #applyRosters(): void {
     const members = new Set<string>()
-    for (const { members: listed, excluded = [] } of this.#rosters.values())
+    for (const { members: listed, excluded } of this.#rosters.values())
       for (const peer of listed) {
         const known = this.find(peer)
         if (excluded.includes(peer)) known.departed = 'it was excluded from its group'

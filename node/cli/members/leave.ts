@@ -39,7 +39,7 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
 
 /** @throws Refusal if the present roster or the next one would have no majority, so that no later roster could take effect (SPEC P6). */
 function requireMajority(status: Status, roster: RosterStatus, leaving: string, failed: string[] = []): void {
-  const { group, members, excluded = [] } = roster
+  const { group, members, excluded } = roster
   const lost = predictLostMajority(status, group, { leaving, failed })
   if (lost === undefined) return
   const problem = `group ${group} would be left without a majority, because it cannot count on ${namesIn(status, lost.absent)}`

@@ -69,7 +69,7 @@ async function buildRoster(
   const { peers, rosters } = await status()
   // Members that left or were excluded are omitted, because the group would otherwise wait for them.
   // An excluded peer counts again while it is connected, but its own status does not say so.
-  const isPresent = (one: PeerStatus): boolean => !isGone(one) || (one.self && !one.left && one.leaving !== true)
+  const isPresent = (one: PeerStatus): boolean => !isGone(one) || (one.self && !one.left && !one.leaving)
   const ofGroup = peers.filter((one) => one.group === group && !isFormerMember({ rosters }, one))
   const known = ofGroup.filter(isPresent).map((one) => one.peer)
   const listed = given ?? known.sort()
@@ -106,7 +106,7 @@ export async function signRoster(connect: Connect, options: RosterOptions, termi
 }
 
 /** The default fields for a roster member about which the peer has no record. */
-const UNKNOWN = { connected: false, left: false, excluded: false }
+const UNKNOWN = { name: null, gone: false, connected: false, left: false, excluded: false }
 
 export const excludeMember = (connect: Connect, name: string, options: ExcludeOptions): Promise<Answer> =>
   makeStatement(connect, options, (status) => buildExclusion(name, options, status))
@@ -204,7 +204,7 @@ interface Issue {
 }
 
 /** Returns the number of the newest known ticket of a peer or operator, or 0 if there is none. */
-const newestTicket = ({ peers, operators = [] }: Status, peer: string): number =>
+const newestTicket = ({ peers, operators }: Status, peer: string): number =>
   Math.max(
     0,
     ...peers.map((one) => (one.peer === peer ? (one.ticket ?? 0) : 0)),
@@ -257,7 +257,7 @@ export async function revoke(connect: Connect, name: string, options: StatementO
     // Ticket numbers are timestamps, and the issuing host's clock may have been ahead. The revocation therefore explicitly
     // covers the newest known number.
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
-    for (const { group, members, excluded = [] } of options.peer === undefined ? [] : (await status()).rosters) {
+    for (const { group, members, excluded } of options.peer === undefined ? [] : (await status()).rosters) {
       const others = members.filter((one) => one !== peer && !excluded.includes(one))
       if (members.includes(peer) && !excluded.includes(peer) && others.length > 0)
         note(`group ${group} still waits for the peer`, [

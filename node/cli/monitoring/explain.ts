@@ -8,10 +8,8 @@ import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
 import { formatDuration, formatTime } from '../../../src/schedule/duration.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../base/os/text-layout.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES } from '../../peer/keys/key-names.ts'
-import { remedyOf } from '../../peer/status/earlier-releases.ts'
 import { findCase } from '../../peer/status/health/fleet-health.ts'
 import { formatForecast } from '../../peer/status/health/headline.ts'
-import { withRemedies } from '../../peer/status/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../peer/status/problems/problem.ts'
 import { listAwaited } from '../../peer/status/remedies/peer-remedies.ts'
 import { remediesOf, type Unreachable } from '../../peer/status/remedies/remedies.ts'
@@ -67,7 +65,7 @@ type Explained = ReturnType<typeof explainObjects>[number]
 const LABELS = { bad: 'problem', poor: 'warning', asks: 'to decide' } as const
 
 /** Returns the problems that affect a peer, which includes those of the whole fleet. */
-const problemsOf = ({ fleetProblems = [] }: Status, { peer }: PeerStatus): DescribedProblem[] =>
+const problemsOf = ({ fleetProblems }: Status, { peer }: PeerStatus): DescribedProblem[] =>
   fleetProblems.filter(({ peers }) => peers.length === 0 || peers.includes(peer))
 
 function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly Unreachable[]) {
@@ -121,14 +119,16 @@ function explanationText(
   if (peer.mayBeOffUntil !== undefined) lines.push(`may be offline until ${formatTime(Date.parse(peer.mayBeOffUntil))}`)
   if (status.forecast && status.forecast.state !== 'done') lines.push(formatForecast(status.forecast))
   if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
-  if (peer.gone === true && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
-  for (const { severity, since, text, cause, ...advice } of inOneLine(problemsOf(status, peer))) {
+  if (peer.gone && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
+  for (const { severity, since, text, cause, remedy } of inOneLine(problemsOf(status, peer))) {
     const ageMs = Date.parse(status.at) - Date.parse(since)
     const lasting = ageMs < 1000 ? '' : ` for ${formatDuration(ageMs)}`
     lines.push(`${LABELS[severity]}${lasting}: ${text}${cause === null ? '' : `: ${cause}`}`)
-    lines.push(remedyLines(remedyOf(advice), columns, '  fix: '))
+    lines.push(remedyLines(remedy, columns, '  fix: '))
   }
-  const listed = problemsOf(status, peer).flatMap(remedyOf).map(formatOption)
+  const listed = problemsOf(status, peer)
+    .flatMap(({ remedy }) => remedy)
+    .map(formatOption)
   const now = Date.parse(status.at)
   for (const one of objects) {
     const upgrading = one.target > 0 ? `, upgrading to version ${one.target}` : ''
@@ -198,8 +198,7 @@ export async function explain(
   name: string | undefined,
   columns: number
 ): Promise<Answer> {
-  const [told, peer] = await findStatus(connect, options, name)
-  const status = told.forecast === undefined ? withRemedies(told) : told
+  const [status, peer] = await findStatus(connect, options, name)
   const unreachable = await findUnreachable(connect, options, status, peer)
   return describePeer(status, peer, unreachable, columns, await keyNamesFor(options))
 }
@@ -215,7 +214,7 @@ export function describePeer(
   const { group, labels, connected: isConnected, left } = peer
   const json = {
     peer: peer.peer,
-    name: peer.name ?? null,
+    name: peer.name,
     asked: status.peer,
     at: status.at,
     group,
@@ -223,7 +222,7 @@ export function describePeer(
     connected: isConnected,
     left,
     gone: isGone(peer),
-    faults: peer.faults ?? [],
+    faults: peer.faults,
     problems: problemsOf(status, peer),
     forecast: status.forecast,
     objects

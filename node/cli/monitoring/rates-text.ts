@@ -12,7 +12,7 @@ export function rateLines({ peers, tally }: Pick<Status, 'peers' | 'tally'>, all
   return tally.objects.flatMap(({ object, className }) => {
     const rates = present
       .flatMap((peer) => {
-        const perSecond = peer.traffic?.[object]?.perSecond
+        const perSecond = peer.traffic[object]?.perSecond
         return perSecond === undefined ? [] : [{ name: nameOf(peer), perSecond }]
       })
       .sort((a, b) => a.perSecond - b.perSecond || a.name.localeCompare(b.name, 'en', { numeric: true }))

@@ -1,7 +1,6 @@
 /** Formats the roll-out sections of `upstart status`: the steps of each schedule, and the traffic per version. */
 
 import { wrappedTable } from '../../base/os/text-layout.ts'
-import { partsOf } from '../../peer/status/earlier-releases.ts'
 import {
   byUrgency,
   describeDue,
@@ -22,7 +21,7 @@ function stepsText(
     const run = peers === null ? '' : ` (${peers.run} of ${peers.known} run it)`
     // The problems and the rows of the peers already say why a step waits.
     const detail = describeDue(step, Date.parse(status.at)) ?? (verbose ? reason : '')
-    return [`  ${state}`, `${verbose ? text : partsOf(step).title}${run}${detail === '' ? '' : `: ${detail}`}`]
+    return [`  ${state}`, `${verbose ? text : step.title}${run}${detail === '' ? '' : `: ${detail}`}`]
   })
   return `${className}: steps to version ${version}\n${wrappedTable(rows, columns)}`
 }
@@ -46,5 +45,5 @@ export function trafficText(status: Status, columns: number): string {
 /** Returns the steps of each roll-out. Services that have problems come first. */
 export const stepSections = (status: Status, columns: number, verbose: boolean): string[] =>
   byUrgency(status.tally.objects, status.concerns)
-    .flatMap(({ object }) => status.rollouts?.find((one) => one.object === object) ?? [])
+    .flatMap(({ object }) => status.rollouts.find((one) => one.object === object) ?? [])
     .map((one) => stepsText(one, status, columns, verbose))

@@ -57,7 +57,7 @@ function dashboardUrl(http: string, { addresses }: Status): string {
 }
 
 /** Summarizes the canary results for the newest version of each object. */
-function canaryLines({ canaries = [], tally }: Status): string[] {
+function canaryLines({ canaries, tally }: Status): string[] {
   return tally.objects.flatMap(({ object, className }) => {
     const newest = canaries.find((one) => one.object === object)
     return newest === undefined ? [] : [`${className}: ${newest.text}`]
@@ -70,7 +70,7 @@ function headLines(status: Status): string[] {
     `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${dashboardUrl(http, status)}` : ''}`
   ]
   lines.push(...rootLines(status))
-  if (status.joined === false) lines.push('it has not joined its fleet yet')
+  if (!status.joined) lines.push('it has not joined its fleet yet')
   lines.push(...unconfinedLines(status))
   if (leaving !== null) lines.push(`it is leaving the fleet: ${leaving}`)
   for (const one of status.locks)
@@ -198,7 +198,7 @@ export function detailSections(status: Status, columns: number, all: boolean): s
   const { tally } = status
   const paragraph = (lines: string[]): string => lines.map((line) => wrapped(line, columns)).join('\n')
   // No time estimate is shown while there is a serious problem, because the problem may stall the roll-out.
-  const isSound = status.concerns?.some(({ grade }) => grade === 'bad') !== true
+  const isSound = !status.concerns.some(({ grade }) => grade === 'bad')
   const paces = (isSound ? tally.objects : []).map(paceText).filter((line) => line !== undefined)
   const counts = [
     knownText(tally),

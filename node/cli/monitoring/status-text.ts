@@ -8,9 +8,7 @@ import { type Remedy, usualOptions } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { type KeyNames, NO_NAMES } from '../../peer/keys/key-names.ts'
-import { remedyOf } from '../../peer/status/earlier-releases.ts'
 import { describeProgress, findUnlisted, verdictOf } from '../../peer/status/health/headline.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
 import { remedyForPause } from '../../peer/status/remedies/remedies.ts'
 import { areOffAsAllowed, isOffAsAllowed } from '../../peer/status/report/absent-hosts.ts'
 import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../peer/status/report/peer-status.ts'
@@ -48,7 +46,7 @@ const INDENT = '     '
 function verdictLine(status: Status): string {
   const { text, leftMs } = describeProgress(status)
   // A problem may stall the roll-out, so there is then no estimate.
-  if (status.concerns?.length || findUnlisted(status)) return `${verdictOf(status)} (${text})`
+  if (status.concerns.length || findUnlisted(status)) return `${verdictOf(status)} (${text})`
   return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
 }
 
@@ -80,7 +78,7 @@ function removedLines(status: Status): string[] {
 }
 
 function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES }: StatusLayout): string[] {
-  const { concerns = [], pauses } = status
+  const { concerns, pauses } = status
   const labelled = (label: string, text: string): string =>
     wrappedTable([[label, text]], columns).replace(`${label} `, label)
   const block = (mark: string, { text, cause }: Pick<Concern, 'text' | 'cause'>, remedy: Remedy): string[] => [
@@ -96,7 +94,7 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
   const others = concerns.filter(({ kind }) => kind !== 'pause')
   const shown = verbose === true ? others : others.slice(0, MAX_CONCERNS)
   return [
-    ...shown.flatMap((one) => block(MARKS[one.grade], one.heading ?? one, remedyOf(one))),
+    ...shown.flatMap((one) => block(MARKS[one.grade], one.heading, one.remedy)),
     ...(unlisted === undefined ? [] : block(MARKS.asks, unlisted, unlisted.remedy)),
     ...(others.length > shown.length ? [`… and ${others.length - shown.length} more; --verbose lists them`] : []),
     ...pauses.flatMap((one) => [
@@ -104,10 +102,7 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
       wrapped(`${one.holds > 0 ? INDENT : ''}${pausedText(one, status, names)}`, columns),
       ...remedyLines(remedyForPause(one), columns, `${INDENT}fix: `)
     ]),
-    ...unobservedIn(status).flatMap((one) => [
-      labelled('?   ', one.text),
-      ...remedyLines(remedyOf(one), columns, INDENT)
-    ]),
+    ...status.unobserved.flatMap((one) => [labelled('?   ', one.text), ...remedyLines(one.remedy, columns, INDENT)]),
     ...[...describeTurns(status), ...describeRebootNeeds(status), ...describePatches(status)].map((line) =>
       wrapped(line, columns)
     )

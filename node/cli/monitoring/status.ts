@@ -52,16 +52,10 @@ interface StatusOptions extends ConnectionOptions {
   json?: boolean
 }
 
-/** The table of problems is loaded only for a peer of an earlier release. */
-const complete = async (told: Status): Promise<Status> =>
-  told.forecast === undefined
-    ? (await import('../../peer/status/problems/earlier-releases.ts')).withRemedies(told)
-    : told
-
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
   const source = options.json === true ? connect : withAbridgedStatus(connect)
   if (options.watch) return watch(source, terminal, options)
-  const found = await fetchStatus(source, options).then(complete)
+  const found = await fetchStatus(source, options)
   return {
     json: { ...found },
     text: statusText(found, {
@@ -85,7 +79,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
   const names = await keyNamesFor(options)
   return connected(connect, rootBytes, options.peer, async (connection) => {
     while (terminal.closed?.aborted !== true) {
-      const found = await connection.status().then(complete, toUnreachable)
+      const found = await connection.status().catch(toUnreachable)
       if (!(found instanceof Refusal)) last = found
       if (last === undefined) throw found
       if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))

@@ -4,7 +4,6 @@ import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { oneLine } from '../../base/os/text-layout.ts'
 import { isRunHalted } from '../../peer/status/applications/migration-runs.ts'
-import { partsOf } from '../../peer/status/earlier-releases.ts'
 import { peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
 import { nameOf } from '../../peer/status/report/peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
@@ -53,7 +52,7 @@ export function listRunWaits(status: Status, { version, mayRecover, text, remedy
 
 /** Names the current step of the schedule if there are several steps, and estimates the time left if the peers are taking turns. */
 export function describeStage(status: Status, { version, classes }: LoggedUpgrade): string[] {
-  const steps = status.rollouts?.find((one) => one.version === version)?.steps ?? []
+  const steps = status.rollouts.find((one) => one.version === version)?.steps ?? []
   const at = steps.findIndex(({ state }) => state !== 'done')
   const step = steps[at]
   if (step?.state === 'halted') return []
@@ -65,7 +64,7 @@ export function describeStage(status: Status, { version, classes }: LoggedUpgrad
       .map((one) => one.leftMs ?? 0)
   )
   return [
-    ...(step === undefined || steps.length === 1 ? [] : [`step ${at + 1} of ${steps.length}, ${partsOf(step).title}`]),
+    ...(step === undefined || steps.length === 1 ? [] : [`step ${at + 1} of ${steps.length}, ${step.title}`]),
     ...(leftMs >= 1000 ? [`about ${formatDuration(leftMs)} left`] : [])
   ]
 }

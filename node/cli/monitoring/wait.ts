@@ -16,8 +16,6 @@ import { countdown } from '../../peer/process-protocol/deadlines.ts'
 import { listAbandoned } from '../../peer/status/health/abandoned-requests.ts'
 import { healthOfVersion, suspectOf } from '../../peer/status/health/fleet-health.ts'
 import { formatForecast } from '../../peer/status/health/headline.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
-import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { areOffAsAllowed } from '../../peer/status/report/absent-hosts.ts'
 import { findLogged } from '../../peer/status/report/logged-versions.ts'
 import type { Concern, Forecast, Status, Suspect } from '../../peer/status/report/status.ts'
@@ -127,20 +125,19 @@ export function describeFollowers({ following }: Forecast, { peers }: Pick<Statu
 }
 
 /** Adds to the forecast of one upgrade what else `wait` reports. */
-export function readOutcome(told: Status, name: string, review?: Review, isLast = false): UpgradeReading {
-  const status = withProblems(told)
+export function readOutcome(status: Status, name: string, review?: Review, isLast = false): UpgradeReading {
   const usual = forecast(status, name)
   const found = review?.(usual, status, isLast) ?? usual
   const { version, hash, done, of, cause, remedy, keys, mayRecover } = found
   const outcome = found.outcome ?? undefined
-  const canaries = (status.canaries ?? []).filter((one) => one.version === version)
-  const halt = status.halts?.find((one) => one.version === version) ?? null
+  const canaries = status.canaries.filter((one) => one.version === version)
+  const halt = status.halts.find((one) => one.version === version) ?? null
   const suspect = suspectOf(status, version ?? 0)
   const hasRestarted = status.peers
-    .flatMap(({ health = {} }) => Object.values(health))
+    .flatMap(({ health }) => Object.values(health))
     .some((one) => one.version === version && (one.restarts ?? 0) > 0 && one.recovered !== true)
-  const otherConcerns = (status.concerns ?? []).filter((one) => !one.keys?.some((key) => keys.includes(key)))
-  const notes = [...(outcome === 'done' ? unobservedIn(status) : []), ...canaries].map((one) => one.text)
+  const otherConcerns = status.concerns.filter((one) => !one.keys.some((key) => keys.includes(key)))
+  const notes = [...(outcome === 'done' ? status.unobserved : []), ...canaries].map((one) => one.text)
   const verdict = cause === null ? found.text : `${found.text}: ${cause}`
   const text = [verdict, ...usualOptions(remedy).map(formatOption), ...notes].join('; ')
   const result = { version, hash, done, of, remedy, canaries, halt, suspect, otherConcerns, forecast: found }
@@ -150,7 +147,7 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const awaitsGuard = outcome === 'waits for you' && isUndecided && hasFewFailures(status, canaries)
   const awaitsResponses = outcome === 'waits for you' && listAbandoned(status, version ?? 0, found.peers).length > 0
   const awaitsSuspect =
-    halt !== null && healthOfVersion(status.health ?? [], halt.object, halt.version)?.ground === 'brief failures'
+    halt !== null && healthOfVersion(status.health, halt.object, halt.version)?.ground === 'brief failures'
   const waits = { mayRecover, awaitsPeer, awaitsGuard, awaitsResponses, awaitsSuspect }
   return { ...result, outcome, text, notes, hasRestarted, ...waits }
 }
@@ -159,7 +156,7 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
 function hasFewFailures({ peers }: Status, canaries: readonly CanaryStatus[]): boolean {
   return canaries.some(({ object, version }) =>
     peers.some(({ traffic }) => {
-      const report = traffic?.[object]
+      const report = traffic[object]
       return report?.version === version && report.recent.failed > 0 && !isConclusive(report.recent)
     })
   )
@@ -228,7 +225,7 @@ export interface Poll<Read> {
 /** A large fleet changes all the time. The command then leaves its peer this multiple of the time that a status takes. */
 const REST_PER_STATUS = 3
 
-/** Waits for at most `ms`. A peer that is restarting, or that runs an earlier release, cannot end the wait early. */
+/** Waits for at most `ms`. A peer that is restarting cannot end the wait early. */
 async function untilChanged(connection: Connection, ms: number, statusMs: number): Promise<void> {
   const timeLeft = countdown(ms)
   await delay(Math.min(ms, REST_PER_STATUS * statusMs))

@@ -225,7 +225,7 @@ export class PracticeFleet {
       findUnopened(name, one, wanted)
     )
     this.notes.push(...judgeListeners(name, status, wanted))
-    const closed = ((status as Status).problems ?? []).map(({ value }) => value)
+    const closed = (status as Status).problems.map(({ value }) => value)
     return wanted.flatMap((text) => {
       const staysClosed = isOfRemoved(status as Status, text) || awaitsAdoption(status as Status, text)
       const url = closed.includes(text) || staysClosed ? undefined : urlOf(pinnedOf(text)!.place)

@@ -25,7 +25,7 @@ import { describeHalts } from '../deploy/rehearsal-verdict.ts'
 import { pollOutcome, type WaitOptions, waitForExpected } from '../monitoring/wait.ts'
 import { conflict } from '../options.ts'
 import { nameSet, remedyLines } from '../remedy-text.ts'
-import { checkTakes, settledAnswer } from './command-effect.ts'
+import { settledAnswer } from './command-effect.ts'
 import {
   type Content,
   findEntryHash,
@@ -116,7 +116,6 @@ export function narrowIds(status: Pick<Status, 'peers'>, version: number, ids: r
 
 /** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
 function acceptSome({ status, hash, version }: Subject, ids: string[], making: Making): Content | Settled {
-  checkTakes('acceptance', status)
   const rehearsals = listRehearsals(status, version)
   const known = rehearsals.flatMap(({ result }) => result.ranked ?? [])
   const unknown = ids.filter((id) => !known.some((one) => one.id === id))

@@ -5,9 +5,8 @@
  */
 
 import type { z } from 'zod'
-import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
-import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { HostRemoval, RunOrder, RunStop, statementBodySchema } from '../../../src/statements/statement.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
@@ -106,7 +105,7 @@ function effectUnlessEnded(status: Status, { hash }: LoggedUpgrade): CommandEffe
  */
 function finishEffect(upgrade: LoggedUpgrade, status: Status): CommandEffect {
   const { version, ordered } = upgrade
-  if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
+  if (ordered.includes('finish')) return { already: `"upstart finish ${version}" has already been run` }
   const end = endOf(status, upgrade)
   return end?.by === 'replacement' ? { none: `version ${version} has been replaced by version ${end.version}` } : ACTS
 }
@@ -160,10 +159,10 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
 
-/** Says that a command has already taken effect, if it has. Peers of earlier releases do not report all of these facts. */
+/** Says that a command has already taken effect, if it has. */
 function findDone(command: UpgradeCommand, upgrade: LoggedUpgrade, status: Status): CommandEffect | undefined {
   const { what } = command
-  const { version, ordered = [] } = upgrade
+  const { version, ordered } = upgrade
   const isOrdered = ordered.some((one) => one === what)
   if (what === 'approve' && isOrdered) return { already: `version ${version} is already approved` }
   if (what === 'hasten' && isOrdered) return { already: `version ${version} is already hastened` }
@@ -176,7 +175,7 @@ function findDone(command: UpgradeCommand, upgrade: LoggedUpgrade, status: Statu
       remedy: [replaceVersion(status, version, 'to continue')]
     }
   if (what !== 'retire') return undefined
-  const covers = (one: LoggedUpgrade) => one.version >= version && (command.callers || one.ordered?.includes('retire'))
+  const covers = (one: LoggedUpgrade) => one.version >= version && (command.callers || one.ordered.includes('retire'))
   return status.log.some((one) => one.retired && covers(one))
     ? { already: `version ${version} is already retired` }
     : undefined
@@ -202,7 +201,7 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
       ({ object, versions }) => names.has(object) && versions.some((one) => one.version === version && one.failed > 0)
     )
   // The other peers remember the fault of a host that is absent, was removed, or was restored from a backup.
-  const isRemembered = status.halts?.some((one) => {
+  const isRemembered = status.halts.some((one) => {
     if (one.version !== version) return false
     if (one.unconfirmed?.some((reporter) => (peer ?? reporter) === reporter)) return true
     const isRetriable = one.cause === 'rolled-back' || isAcceptable(one)
@@ -247,7 +246,7 @@ function hostRemovalEffect({ object, peer }: Command<'remove-from'>, status: Sta
 function rosterEffect({ group, number, members }: Command<'roster'>, { rosters }: Status): CommandEffect {
   const newest = rosters.find((one) => one.group === group)
   // Even with the same members, a new roster resolves a conflict between rosters and readmits excluded members.
-  if (newest === undefined || newest.disputed !== false || (newest.excluded ?? []).length > 0) return ACTS
+  if (newest === undefined || newest.disputed || newest.excluded.length > 0) return ACTS
   const isSame = members.length === newest.members.length && members.every((one) => newest.members.includes(one))
   if (!isSame || number !== newest.number + 1) return ACTS
   return { already: `roster ${newest.number} of group ${group} already lists these members` }
@@ -274,18 +273,4 @@ export function settledAnswer(command: Content, { already, none, remedy }: Comma
   const text = `${reason}; nothing was sent${fix}`
   if (already !== undefined) return { json: { ...json, already: true }, text }
   return { json: { ...json, injected: false }, text: `no effect: ${text}`, code: NO_EFFECT }
-}
-
-/** @throws Refusal if the contacted peer runs a release that does not know this kind of document */
-export function checkTakes(kind: 'acceptance' | 'directive', status: Status): void {
-  const { takesAcceptances, obeys } = status.peers.find(({ peer }) => peer === status.peer) ?? {}
-  if (kind === 'acceptance' ? takesAcceptances : obeys) return
-  const lack = kind === 'acceptance' ? 'accept single findings' : 'take directives'
-  const problem = `${nameIn(status, status.peer)} runs an earlier release, which cannot ${lack}`
-  throw new Refusal('Usage', problem, {
-    fix: [
-      option('proceed', 'if another peer is updated', step('pass its address with --peer')),
-      option('repair', 'if none is', step('update a peer on its host', upstart`host update`))
-    ]
-  })
 }

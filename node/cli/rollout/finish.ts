@@ -3,11 +3,10 @@
  * `finish` hook.
  */
 
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
-import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import { listUnseenMembers, nameOf } from '../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../peer/status/report/status.ts'
@@ -29,7 +28,7 @@ interface Member {
   object: string
 }
 
-const listObjects = ({ servers = [] }: LoggedUpgrade): string[] =>
+const listObjects = ({ servers }: LoggedUpgrade): string[] =>
   servers.filter(({ finish }) => finish).map(({ object }) => object)
 
 const listMembers = (status: Status, upgrade: LoggedUpgrade): Member[] =>
@@ -47,14 +46,6 @@ const namePeers = (peers: readonly Pick<PeerStatus, 'peer' | 'name'>[]): string 
 async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<LoggedUpgrade> {
   const status = await ask()
   const { log } = status
-  if (log.some(({ servers }) => servers === undefined))
-    throw new UsageRefusal(
-      'PeerTooOld',
-      `${nameOf(status)} runs release ${status.release}, which does not support servers`,
-      {
-        fix: 'use --peer to connect to a member of the cluster'
-      }
-    )
   if (name !== undefined) {
     const hash = await findEntryHash(name, ask)
     const named = log.find((one) => one.hash === hash)
@@ -66,7 +57,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
   const standing = log.filter((one) => listObjects(one).length > 0 && !findSuccessor(status, one.hash))
   const isOpen = (one: LoggedUpgrade): boolean =>
     one.version > 1 &&
-    one.ordered?.includes('finish') !== true &&
+    !one.ordered.includes('finish') &&
     listMembers(status, one).some((member) => recordOf(member).version <= one.version)
   const chosen = standing.find(isOpen) ?? standing.at(-1) ?? log.at(-1)
   if (chosen === undefined) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to finish')
@@ -89,12 +80,12 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
         fix: advise('wait', 'follow that version with', upstart`wait ${successor.version}`)
       }
     )
-  if (upgrade.ordered?.includes('finish') === true) return
+  if (upgrade.ordered.includes('finish')) return
   const members = listMembers(status, upgrade)
   const groups = new Set(members.map(({ peer }) => peer.group))
   const unknown = listUnseenMembers({ ...status, rosters: status.rosters.filter(({ group }) => groups.has(group)) })
   const behind = members.filter((one) => recordOf(one).version < version).map(({ peer }) => peer)
-  const missing = [...behind, ...unknown.map((peer) => ({ peer }))]
+  const missing = [...behind, ...unknown.map((peer) => ({ peer, name: null }))]
   if (members.length === 0 || missing.length > 0) {
     const who = members.length === 0 ? 'no known peer runs it' : `${namePeers(missing)} must upgrade first`
     throw new Refusal('Usage', `version ${version} is not running on all members yet: ${who}`, {
@@ -122,13 +113,12 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
  * Reports how many members have run the `finish` hook. A member on a later version counts as finished, because it could not
  * have upgraded without finishing. This inference does not apply if this version was replaced.
  */
-export function readFinish(told: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
-  const status = withProblems(told)
+export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)
   const successor = findSuccessor(status, hash)
   const pending = members.filter((one) => {
-    const said = one.peer.finish?.[one.object]
+    const said = one.peer.finish[one.object]
     const isDone = said?.version === version && said.step === 'done'
     return !isDone && (recordOf(one).version <= version || successor !== undefined)
   })
@@ -142,7 +132,7 @@ export function readFinish(told: Status, upgrade: LoggedUpgrade): Reading & { re
   const [outage] = members.flatMap((one) =>
     recordOf(one).serving ? [] : (findOutage(status, one.peer, one.object) ?? [])
   )
-  const blocked = status.fleetProblems?.find(
+  const blocked = status.fleetProblems.find(
     ({ kind, subject, facts }) =>
       kind === 'blocked' &&
       facts['wait'] !== 'downgrade' &&

@@ -4,11 +4,9 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { unrehearsedDatabaseId } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
-import type { Answer, Terminal } from '../command-output.ts'
+import type { Answer } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { conflict } from '../options.ts'
-import { checkTakes } from './command-effect.ts'
-import { confirmHasten } from './hasten-warning.ts'
 import { findEntryHash, type Making, makeStatement, type StatementOptions } from './statement.ts'
 
 const findUpgrade = ({ log }: Status, target: string): LoggedUpgrade | undefined =>
@@ -21,16 +19,8 @@ export function noteDatabaseRehearsal(status: Status, target: string, making: Ma
   making.note('"migrateOnce" is still rehearsed on a copy of the database, because it cannot be taken back', skip)
 }
 
-/**
- * Accepts in advance that the database has not been rehearsed. A finding that exists already still halts the release. The run may begin
- * at once, so the confirmation of `hasten` is asked for first.
- */
-export function skipDatabaseRehearsal(
-  connect: Connect,
-  name: string,
-  options: StatementOptions,
-  terminal: Terminal
-): Promise<Answer> {
+/** Accepts in advance that the database has not been rehearsed. A finding that exists already still halts the release. */
+export function skipDatabaseRehearsal(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
   if (options.out !== undefined)
     throw conflict('--skip-database-rehearsal signs a second document, but --out writes only one')
   return makeStatement(connect, options, async (ask, making) => {
@@ -39,8 +29,6 @@ export function skipDatabaseRehearsal(
     const upgrade = findUpgrade(status, target)
     if (upgrade?.rehearsesDatabase !== true)
       throw new Refusal('Usage', `version ${name} rehearses no database`, { fix: 'omit --skip-database-rehearsal' })
-    checkTakes('acceptance', status)
-    await confirmHasten(status, target, terminal)
     making.describe(`"migrateOnce" of version ${upgrade.version} may run without a rehearsal`)
     return { what: 'accept', target, ids: [unrehearsedDatabaseId(upgrade.classes[0]!.object)] }
   })

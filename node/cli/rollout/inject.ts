@@ -177,8 +177,7 @@ async function injectAndWait(
 }
 
 async function injectDocument(connect: Connect, path: string, options: InjectOptions): Promise<Answer> {
-  const { checkTakes, findFinished, predictEffect, settledAnswer } = await import('./command-effect.ts')
-  const { checkEarlierRoom } = await import('./directive-room.ts')
+  const { findFinished, predictEffect, settledAnswer } = await import('./command-effect.ts')
   const { findObstacles, withObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or the next root')
@@ -199,12 +198,9 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     const trust = await fetchTrust(connection)
     ofFile(path, () => checkDocument(trust, kind, bytes))
     const status = await connection.status().catch(toRefusal)
-    if (kind !== 'statement' && !(status instanceof Refusal)) checkTakes(kind, status)
     const send = async () => {
       const known = await connection.signed().catch(toRefusal)
       const wasKnown = !(known instanceof Refusal) && known.some((one) => one.hash === hash)
-      const needsRoom = 'role' in body && !wasKnown
-      if (needsRoom && !(status instanceof Refusal)) checkEarlierRoom(status, body)
       const answer = await connection[INJECTORS[kind]](bytes)
       return { kind, what: body.what, hash, answer, ...(wasKnown && { already: true }) }
     }

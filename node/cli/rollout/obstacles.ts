@@ -6,15 +6,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { listCustomModules } from '../../../src/schedule/custom-condition.ts'
-import { combinedCondition } from '../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import { independenceOf } from '../../peer/status/applications/offline-hosts.ts'
 import { predictLostMajority } from '../../peer/status/health/lost-majority.ts'
-import { withProblems } from '../../peer/status/problems/earlier-releases.ts'
 import { removePeer } from '../../peer/status/remedies/peer-remedies.ts'
-import { findRepairObstacle, forceRestart, skipsPermit } from '../../peer/status/remedies/repairs.ts'
+import { findRepairObstacle, forceRestart } from '../../peer/status/remedies/repairs.ts'
 import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import { mayStay } from '../../peer/status/remedies/version-remedies.ts'
 import { isAcceptable, isGone, isSwitching, namesIn } from '../../peer/status/report/peer-status.ts'
@@ -29,7 +26,7 @@ import {
   type ObstacleKind,
   warnOfLostMajority
 } from '../../peer/status/rollout/peer-obstacles.ts'
-import { predatesRollbackTurns, skipTurns } from '../../peer/status/rollout/rollback-turns.ts'
+import { skipTurns } from '../../peer/status/rollout/rollback-turns.ts'
 import { findNewestInUse } from '../../peer/status/rollout/upgrade-end.ts'
 import { findEnd, findVersionObstacles, schedulesOf } from '../../peer/status/rollout/version-obstacles.ts'
 import type { Answer } from '../command-output.ts'
@@ -69,38 +66,13 @@ export async function findUpgradeObstacles(
   const repaired = content.replaces === undefined ? [] : selectUpgrades(status, hash).flatMap(({ classes }) => classes)
   return [
     ...(await findOnTheWay(source, status, hash, { hash, content })),
-    ...findBlindFunctions(status, { hash, content }),
     ...repaired.flatMap(({ object }) => findAgainstRepair(status, object))
-  ]
-}
-
-/** Names the hosts on which a custom scheduling function cannot protect anything (SPEC S59). */
-function findBlindFunctions(status: Status, { hash, content }: Signed): Obstacle[] {
-  if (content.classes.every(({ schedule }) => listCustomModules(combinedCondition(schedule)).length === 0)) return []
-  const hosts = listInstallations(status, selectUpgrades(status, hash)).map(({ peer }) => peer)
-  const peers = [...new Set(hosts.filter(predatesRollbackTurns).map(({ peer }) => peer))]
-  if (peers.length === 0) return []
-  const text = `an earlier release of upstart-peer on ${namesIn(status, peers)} tells the scheduling function neither the load nor which peers are down`
-  return [
-    { kind: 'earlier-release', text, peers, remedy: advise('repair', 'update those peers', upstart`host update`) }
   ]
 }
 
 /** Says how the members whose servers are not ready will take a replacing version (SPEC X5). */
 function findAgainstRepair(status: Status, object: string): Obstacle[] {
   const members = findMembers(status, object).filter(({ missed, group }) => !missed && group !== null)
-  const earlier = members.filter((one) => skipsPermit(status, one, object)).map(({ peer }) => peer)
-  if (earlier.length > 0) {
-    const text = `${object} is not ready on ${namesIn(status, earlier)}, where an earlier release stops it without a permit, even if it still serves`
-    return [
-      {
-        kind: 'earlier-release',
-        text,
-        peers: earlier,
-        remedy: advise('repair', 'update those peers afterwards', upstart`host update`)
-      }
-    ]
-  }
   const unready = members.filter(({ conditions }) => (conditions?.[object] ?? 'stopped') !== 'stopped')
   if (unready.length < 2 && unready.every((one) => findRepairObstacle(status, one, object) === undefined)) return []
   const peers = unready.map(({ peer }) => peer)
@@ -120,9 +92,9 @@ async function findOnTheWay(source: Source, told: Status, hash: string | null, k
   ]
 }
 
-/** Fetches the schedules that the status lacks, because the peer runs an earlier release or no peer has the service yet. */
+/** Fetches the schedules that the status lacks, because no peer has the service yet. */
 async function withSchedules(source: Source, told: Status, hash: string | null, known?: Signed) {
-  const status = { ...withProblems(told), log: told.log.map((one) => ({ ...one })) }
+  const status = { ...told, log: told.log.map((one) => ({ ...one })) }
   for (const { upgrade } of listInstallations(status, selectUpgrades(status, hash))) {
     if (upgrade.schedules !== undefined) continue
     const signed =
@@ -141,6 +113,7 @@ function extendLog(log: readonly LoggedUpgrade[], { hash, content }: Signed): Lo
   const known = log.flatMap((one) => one.classes)
   const upgrade: LoggedUpgrade = {
     ...{ version, hash, description, replaces, aborted: false, retired: false, rehearsed: [], evidence: null },
+    ...{ ordered: [], servers: [], migrates: [] },
     schedules: schedulesOf(content),
     application: findApplicationRole(classes),
     ...independenceOf(content),
@@ -252,7 +225,7 @@ async function findAfterDecision(
     const addressed = status.peers.filter(({ peer }) => (command.peer ?? peer) === peer)
     if (command.discardFuture === true) return findUnreachable(status, addressed, NOT_RECEIVED)
     const retried = selectUpgrades(status, target)[0]?.version
-    const halts = status.halts?.filter(({ version }) => version === retried) ?? []
+    const halts = status.halts.filter(({ version }) => version === retried)
     const dismissed = halts.flatMap((halt) => (isAcceptable(halt) ? halt.peers : (halt.unconfirmed ?? [])))
     const isCleared = ({ kind, version, peers }: Obstacle): boolean => {
       if (version !== retried || peers.some((peer) => (command.peer ?? peer) !== peer)) return false
@@ -261,9 +234,7 @@ async function findAfterDecision(
     return (await findOnTheWay(source, status, target)).filter((one) => !isCleared(one))
   }
   const order: 'hasten' | 'approve' = what === 'hasten' ? what : 'approve'
-  const log = status.log.map((one) =>
-    one.hash === target ? { ...one, ordered: [...(one.ordered ?? []), order] } : one
-  )
+  const log = status.log.map((one) => (one.hash === target ? { ...one, ordered: [...one.ordered, order] } : one))
   const found = await findOnTheWay(source, { ...status, log }, target)
   // The remedies in the status date from before this command, so they may recommend it.
   const version = log.find(({ hash }) => hash === target)?.version ?? 0
@@ -272,13 +243,11 @@ async function findAfterDecision(
 }
 
 /** Finds the members for which the `finish` hooks of a version have to wait. */
-function findUnready({ servers = [], version }: LoggedUpgrade, status: Status): Obstacle[] {
+function findUnready({ servers, version }: LoggedUpgrade, status: Status): Obstacle[] {
   const rule = 'and the hook runs only when all members are ready'
   return servers.flatMap(({ object, finish }) => {
     const members = findMembers(status, object).filter(({ objects }) => objects[object]!.version === version)
-    const isDone = members.every(
-      (one) => one.finish?.[object]?.version === version && one.finish[object].step === 'done'
-    )
+    const isDone = members.every((one) => one.finish[object]?.version === version && one.finish[object].step === 'done')
     if (!finish || isDone) return []
     const outages = members.flatMap((peer) => findOutage(status, peer, object) ?? [])
     return [
@@ -323,7 +292,7 @@ function findAgainstExclusion(
   const newest = status.rosters.find((one) => one.group === group)
   if (newest === undefined || roster < newest.number)
     return [...warnOfLostMajority(status, group, newest?.lostMajority), ...unreachable]
-  const after = { peers: status.peers, rosters: [{ ...newest, excluded: [...(newest.excluded ?? []), peer] }] }
+  const after = { peers: status.peers, rosters: [{ ...newest, excluded: [...newest.excluded, peer] }] }
   const revised = unreachable.map((one) => ({
     ...one,
     remedy: one.remedy.map((way) => (way.action === 'remove-peer' ? removePeer(after, one.peers[0]!) : way))

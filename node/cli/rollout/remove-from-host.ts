@@ -1,7 +1,7 @@
 /** Implements `remove --host`, which ends a service on one peer and keeps its data there (SPEC S67). It cannot be withdrawn. */
 
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
-import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { isMisplacedOn, nameIn, runsInPlace } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
@@ -13,20 +13,12 @@ import { makeStatement } from './statement.ts'
 
 const runs = ({ objects }: PeerStatus, object: string): boolean => (objects[object]?.version ?? 0) > 0
 
-/** @throws Refusal if the host cannot obey, or if its copy of the service is still needed */
+/** @throws Refusal if the host is not known, or if its copy of the service is still needed */
 export function checkHostRemoval(status: Status, object: string, peer: string, isForced: boolean): void {
   const host = status.peers.find((one) => one.peer === peer)
   const name = nameIn(status, peer)
   if (host === undefined) throw new Refusal('Usage', `the peer ${name} is not known`, { fix: 'correct --host' })
   if (!runs(host, object)) return
-  if (host.obeys?.includes('remove-from') !== true)
-    throw new UsageRefusal(
-      'PeerTooOld',
-      `${name} is not known to run release 0.9.0 or later, which this command needs`,
-      {
-        fix: advise('repair', 'update upstart-peer first', upstart`host update`, ITS_HOST)
-      }
-    )
   if (isForced) return
   const force = option('force', 'to take it off all the same', step('pass --force'))
   if (!isMisplacedOn(host, object))

@@ -1,10 +1,9 @@
 /** Implements `remove`, which ends a service on all peers (SPEC L30). A removal cannot be withdrawn, so it is checked first. */
 
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
-import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
+import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { findNewestOf } from '../../peer/status/remedies/version-remedies.ts'
 import { isGone, namesIn } from '../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../peer/status/report/status.ts'
@@ -24,8 +23,6 @@ interface Need {
   text: string
   fix: string
 }
-
-const UPDATE = advise('repair', 'update upstart-peer first', upstart`host update`, ITS_HOST)
 
 const listPresent = ({ peers }: Status): PeerStatus[] => peers.filter((one) => !isGone(one))
 const idsOf = (peers: readonly PeerStatus[]): string[] => peers.map(({ peer }) => peer)
@@ -101,20 +98,11 @@ function listStopped(status: Status, object: string): Need[] {
 
 /**
  * Returns what the removal disrupts, which is nothing unless it is forced.
- * @throws Refusal if a known peer cannot obey the removal, or if the service is still needed
+ * @throws Refusal if the service is still needed
  */
 export function checkRemoval(status: Status, object: string, isForced: boolean): string[] {
   const names = listNames(status, object)
   if (names.length === 0) findObject(status, object)
-  const lacking = listPresent(status).filter(({ obeys }) => obeys?.includes('remove') !== true)
-  // A peer of an earlier release does not report what the other peers obey.
-  const earlier = lacking.some(({ self }) => self) ? lacking.filter(({ self }) => self) : lacking
-  if (earlier.length > 0) {
-    const who = `${namesIn(status, idsOf(earlier))} ${earlier.length === 1 ? 'runs' : 'run'}`
-    throw new UsageRefusal('PeerTooOld', `${who} a release before 0.5.0, which cannot remove a service`, {
-      fix: UPDATE
-    })
-  }
   const needs = [...listCallers(status, object), ...listClients(status, object), ...listStopped(status, object)]
   if (needs.length === 0 || isForced) return needs.map(({ text }) => text)
   throw new Refusal('StillNeeded', `${object} is still needed: ${needs.map(({ text }) => text).join(', and ')}`, {
@@ -130,7 +118,7 @@ function listCaveats(status: Status, object: string): string[] {
   const running = listPresent(status).map(({ objects }) => objects[object]?.version)
   const servers = status.log
     .filter(({ version }) => running.includes(version))
-    .flatMap(({ servers = [] }) => servers.filter((one) => one.object === object))
+    .flatMap(({ servers }) => servers.filter((one) => one.object === object))
   const units = [...new Set(servers.flatMap(({ unit }) => unit ?? []))]
   const closesPorts = servers.some(({ unit, ports }) => unit !== undefined && ports.length > 0)
   return [
@@ -139,7 +127,7 @@ function listCaveats(status: Status, object: string): string[] {
     ...(servers.some(({ unit }) => unit === undefined)
       ? [`the peers cannot see the clients that connect to ${object} directly`]
       : []),
-    ...unobservedIn(status).map(({ text }) => text)
+    ...status.unobserved.map(({ text }) => text)
   ]
 }
 
@@ -148,19 +136,16 @@ export function readRemoval(status: Status, object: string): Reading & { pending
   const present = listPresent(status)
   const removal = status.directives?.findLast((one) => one.object === object)
   const pending = removal === undefined ? idsOf(present) : [...removal.pending, ...removal.cannotObey]
-  const unable = removal?.cannotObey ?? []
-  const absent = idsOf(present.filter(({ peer, missed }) => missed && pending.includes(peer) && !unable.includes(peer)))
-  const awaited = pending.filter((peer) => !absent.includes(peer) && !unable.includes(peer))
+  const absent = idsOf(present.filter(({ peer, missed }) => missed && pending.includes(peer)))
+  const awaited = pending.filter((peer) => !absent.includes(peer))
   const done = present.length - pending.length
   const parts = [
     `${object} has ended on ${done} of ${formatCount(present.length, 'peer')}`,
     ...(awaited.length === 0 ? [] : [`it has yet to end on ${namesIn(status, awaited)}`]),
-    ...(absent.length === 0 ? [] : [`${namesIn(status, absent)} cannot be reached, and will end it on returning`]),
-    ...(unable.length === 0 ? [] : [`it cannot end on ${namesIn(status, unable)} without release 0.5.0`])
+    ...(absent.length === 0 ? [] : [`${namesIn(status, absent)} cannot be reached, and will end it on returning`])
   ]
-  const outcome = unable.length === 0 ? 'done' : 'waits for you'
   return {
-    outcome: awaited.length === 0 ? outcome : undefined,
+    outcome: awaited.length === 0 ? 'done' : undefined,
     text: parts.join('; '),
     done,
     of: present.length,
@@ -193,9 +178,7 @@ export async function remove(
   const remedy =
     outcome === 'done'
       ? advise('repair', 'its data stays until you delete it on each host', upstart`discard ${object} --data DIR`)
-      : outcome === 'waits for you'
-        ? UPDATE
-        : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object}`)
+      : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object}`)
   return {
     json: { ...json, outcome, pending, remedy },
     next: [formatRemedy(remedy)],

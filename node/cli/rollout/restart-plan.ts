@@ -15,24 +15,23 @@ import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { findCase } from '../../peer/status/health/fleet-health.ts'
 import { suspectPatch } from '../../peer/status/remedies/patch-remedies.ts'
-import { hostOf, seeOutput } from '../../peer/status/remedies/peer-remedies.ts'
+import { seeOutput } from '../../peer/status/remedies/peer-remedies.ts'
 import {
   findRepairObstacle,
   forceMember,
   forceRestart,
   listUncorrected,
-  runsServer,
-  skipsPermit
+  runsServer
 } from '../../peer/status/remedies/repairs.ts'
 import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import {
+  hasAnnex,
   isDown,
   isSwitching,
   listWorkers,
   nameIn,
   nameOf,
-  namer,
-  namesIn
+  namer
 } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { isAwayAsPlanned } from '../../peer/status/report/turns.ts'
@@ -50,8 +49,8 @@ const BLOCKED_MS = 20_000
 const MAX_DECLINES = 2
 /** After a member has recovered this often before its order could begin, it counts as unstable. */
 const MAX_RECOVERIES = 3
-/** The order of repairs. Release 0.4.0 does not say if a member has failed, and gets no permit next to one that has. */
-const FAILURES = ['failed', 'starting', 'unknown'] as const
+/** The order of repairs. */
+const FAILURES = ['failed', 'starting'] as const
 
 export interface PlannedOrder extends RestartOrder {
   readonly peer: string
@@ -173,9 +172,7 @@ export class RestartPlan {
     const failure =
       this.#findFailure(status) ??
       this.#findFailedWorker(status) ??
-      (this.#isForced
-        ? undefined
-        : (this.#findEarlierRelease(status) ?? this.#findBlockedRepair(status) ?? this.#findFault(status)))
+      (this.#isForced ? undefined : (this.#findBlockedRepair(status) ?? this.#findFault(status)))
     const orders = failure === undefined ? this.#chooseOrders(status) : []
     const named = namer(status.peers)
     const lines = this.#members
@@ -245,8 +242,8 @@ export class RestartPlan {
         member.recoveries += 1
       }
     }
-    // A new process of the peer ignores the order. `takesTurns` shows that the annex of that process has arrived.
-    const isLost = status.incarnation !== sent.incarnation && status.takesTurns === true && !this.#isInTurn(status)
+    // A new process of the peer ignores the order. Its annex says whether it has continued a turn.
+    const isLost = status.incarnation !== sent.incarnation && hasAnnex(status) && !this.#isInTurn(status)
     if (isLost) member.sent = undefined
   }
 
@@ -270,25 +267,6 @@ export class RestartPlan {
       }
     }
     return undefined
-  }
-
-  /** Release 0.3.0 would restart an unready server without a permit, so such a member gets no order. */
-  #findEarlierRelease(status: Status): PlanStep['end'] {
-    if (this.#members.some((member) => this.#isActive(member))) return undefined
-    const earlier = this.#members.find(
-      (one) =>
-        !one.isDone &&
-        !one.status.missed &&
-        skipsPermit(status, one.status, this.object) &&
-        isDown(one.status.objects[this.object]!)
-    )?.status
-    if (earlier === undefined) return undefined
-    const reason = `${nameOf(earlier)} is not ready, and its release would stop it without a permit, even if it still serves`
-    const remedy = [
-      ...advise('repair', 'make it ready, for example by correcting its hook', null, hostOf(status, earlier.peer)),
-      forceRestart(this.object)
-    ]
-    return { outcome: 'waits for you', reason, peer: earlier.peer, remedy }
   }
 
   #findBlockedRepair(status: Status): PlanStep['end'] {
@@ -333,12 +311,8 @@ export class RestartPlan {
   }
 
   #failureOf(member: Member): (typeof FAILURES)[number] | undefined {
-    const { unreadiness, conditions, objects, repairsInTurn } = member.status
-    const cause = unreadiness?.[this.object]
-    if (cause !== undefined) return cause === 'lapsed' ? undefined : cause
-    if (conditions?.[this.object] !== undefined) return conditions[this.object] === 'unready' ? 'unknown' : undefined
-    // A queried peer of release 0.4.0 shows no condition for a member that has failed.
-    return repairsInTurn === true && isDown(objects[this.object]!) && this.#isDown(member) ? 'failed' : undefined
+    const cause = member.status.unreadiness?.[this.object]
+    return cause === 'lapsed' ? undefined : cause
   }
 
   /** Returns the unreachable member that keeps this member from restarting, which may be the member itself. */
@@ -351,7 +325,7 @@ export class RestartPlan {
   #chooseOrders(fleet: Status): PlannedOrder[] {
     const active = this.#members.filter((member) => this.#isActive(member))
     const open = this.#members.filter((member) => !member.isDone && !active.includes(member))
-    const reachable = open.filter(({ status }) => !status.missed && status.takesTurns === true)
+    const reachable = open.filter(({ status }) => !status.missed && hasAnnex(status))
     if (this.#isForced) {
       const isDue = ({ flapsAt, status }: Member): boolean => {
         const record = status.objects[this.object]!
@@ -376,7 +350,6 @@ export class RestartPlan {
     if (!active.every((member) => isBehind(member) && member.status.turn?.stage === 'waiting')) return []
     const relapsed = this.#members.filter(({ isDone, status }) => isDone && !status.objects[this.object]!.serving)
     if (!relapsed.every((member) => isBehind(member) && this.#failureOf(failed!) === 'failed')) return []
-    if (reachable.some((member) => skipsPermit(fleet, member.status, this.object))) return []
     const stalled = reachable.filter((member) => conditionOf(member) === 'stalled')
     const ailing =
       stalled.find(({ status }) => status.holdsPermit) ??
@@ -402,9 +375,8 @@ export class RestartPlan {
     this.#hasOrdered = true
     member.sent = {
       ...conditions,
-      // An earlier release skips the permit for an ordinary order.
-      ...(this.#isForced && member.status.repairsInTurn === true && { isForced: true }),
-      ...{ peer, sequence: this.#sequence, run: this.run, incarnation: incarnation!, isReload: this.#isReload, isLast }
+      ...(this.#isForced && { isForced: true }),
+      ...{ peer, sequence: this.#sequence, run: this.run, incarnation, isReload: this.#isReload, isLast }
     }
     return member.sent
   }
@@ -493,23 +465,6 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
     throw new UsageRefusal('NoHost', `no known peer runs ${object}`, {
       fix: `the fleet has these services: ${[...known].join(', ') || 'none'}`
     })
-  }
-  const queried = status.peers.filter(({ self }) => self)
-  const earlier = [queried, members]
-    .map((some) => some.filter(({ takesTurns }) => takesTurns !== true))
-    .find((some) => some.length > 0)
-  if (earlier !== undefined) {
-    const names = namesIn(
-      status,
-      earlier.map(({ peer }) => peer)
-    )
-    throw new UsageRefusal(
-      'PeerTooOld',
-      `nothing was stopped, because an earlier release that cannot restart a service runs on ${names}`,
-      {
-        fix: advise('repair', 'install this release of upstart-peer there first', upstart`host update`)
-      }
-    )
   }
   if (isReload && !members.every((peer) => runsServer(status, peer, object)))
     throw new Refusal('Usage', `${object} is not a server, and only a server has a reload signal`, {

@@ -16,7 +16,6 @@ import type { Signer } from '../../../src/trust/keys.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
 import { describeForcedStops } from '../../peer/status/applications/forced-stops.ts'
 import { listUnusableVolumes } from '../../peer/status/applications/unusable-volumes.ts'
-import { runsServer } from '../../peer/status/remedies/repairs.ts'
 import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import { nameIn, nameOf } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
@@ -89,14 +88,6 @@ export async function restart(
       const age = formatDuration(Math.max(0, Date.parse(status.at) - plan.run))
       printMessage(terminal, `continuing the procedure that began ${age} ago; to start from the beginning, add --again`)
     }
-    const earlier = findMembers(status, plan.object).filter(
-      (one) => !one.repairsInTurn && runsServer(status, one, plan.object)
-    )
-    if (earlier.length > 0 && options.force !== true)
-      printMessage(
-        terminal,
-        `warning: an earlier release runs on ${formatSome(earlier.map(nameOf))}, and skips the permit if its server becomes unready while its order waits`
-      )
     const affected = findMembers(status, plan.object).filter(({ peer }) => peer === (only ?? peer))
     if (options.force !== true) refuseWithoutVolume(plan.object, affected)
     if (options.reload !== true) await confirmRepair(terminal, describeUncheckedStops(status, plan.object, affected))

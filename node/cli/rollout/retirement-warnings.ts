@@ -4,7 +4,6 @@
  */
 import type { ReportedListener } from '../../../src/overlay/protocol/annex.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { unobservedIn } from '../../peer/status/health/unobserved.ts'
 import { isGone, nameIn, namesIn } from '../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
 import { findNewestInUse, isRemoved } from '../../peer/status/rollout/upgrade-end.ts'
@@ -51,7 +50,7 @@ export function retirementNotes(target: string, status: Status): string[] {
  * recommend.
  */
 export function retirementText(status: Status): string | undefined {
-  const { log, at, upMs, concerns = [] } = status
+  const { log, at, upMs, concerns } = status
   // Retirement is not suggested while the current version has problems.
   if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed' || kind === 'halt')) return undefined
   // Only versions of removed services have followed this one, so it is still in force.
@@ -161,6 +160,6 @@ function listDoubts(entry: LoggedUpgrade, status: Status): string[] {
       : [
           `${namesIn(status, missed)} cannot be reached, so it is unknown whether any clients have called there recently`
         ]),
-    ...unobservedIn(status).map(({ text }) => text)
+    ...status.unobserved.map(({ text }) => text)
   ]
 }

@@ -1,7 +1,6 @@
 /** Summarizes the servers in an upgrade for the people who sign or inject it. */
 
 import { formatSome } from '../../../src/format.ts'
-import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeMarkers, decodeVersion } from '../../../src/upgrade/version-facts.ts'
@@ -42,7 +41,7 @@ type Known = Pick<Status, 'peers' | 'log' | 'fleetProblems'>
 /** Lists the peers whose hosts cannot download the packages that an upgrade is going to replace. */
 export function listPeersWithoutRollback(
   upgrade: Pick<ClassUpgrade, 'from' | 'schedule'>,
-  { log, fleetProblems = [] }: Known
+  { log, fleetProblems }: Known
 ): string[] {
   if (Object.keys(decodeMarkers(upgrade.schedule).unit?.packages ?? {}).length === 0) return []
   const object = log.flatMap(({ classes }) => classes).findLast(({ name }) => name === upgrade.from)?.object
@@ -90,33 +89,5 @@ export function describeUncheckedReplacement(status: Status, classes: readonly {
     const object = status.log.flatMap((one) => one.classes).findLast(({ name }) => name === to)?.object ?? to
     const lapsed = findMembers(status, object).filter(({ unreadiness }) => unreadiness?.[object] === 'lapsed')
     return describeUncheckedStops(status, object, lapsed)
-  })
-}
-
-/** Names the peers that will ignore the minimum ready time of an upgrade, because they run an earlier release (SPEC X4). */
-export function describeMinReadyGaps(
-  { classes, programs }: UpgradeDefinition,
-  status: Pick<Status, 'peers' | 'log'>
-): string[] {
-  // A peer of an earlier release cannot say which other peers apply the time.
-  const isKnown = status.peers.some(({ self, appliesMinReady }) => self && appliesMinReady === true)
-  return classes.flatMap(({ from, to, object: module }) => {
-    const program = programs[module]
-    const durations =
-      program?.role === 'server' || program?.role === 'unit' ? Object.values(program.minReady ?? {}) : []
-    const object = status.log.flatMap((one) => one.classes).findLast(({ name }) => name === from)?.object
-    if (object === undefined || durations.every((text) => parseDuration(text) === 0)) return []
-    const members = findMembers(status, object).filter(({ group }) => group !== null)
-    const hasOtherMembers = (peer: PeerStatus): boolean =>
-      members.some((one) => one !== peer && one.group === peer.group)
-    const earlier = members.filter((peer) => peer.appliesMinReady !== true && hasOtherMembers(peer))
-    if (earlier.length === 0) return []
-    const names = formatSome(earlier.map(nameOf))
-    const gap = isKnown
-      ? `the minimum ready time of ${to} will be ignored on ${names}, because an earlier release runs there`
-      : `the minimum ready time of ${to} may be ignored on ${names}, because the queried peer runs an earlier release and others may too`
-    return [
-      `${gap}. The next member then stops after one successful probe; install the newest release of upstart-peer first`
-    ]
   })
 }

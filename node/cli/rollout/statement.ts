@@ -297,7 +297,6 @@ export async function makeStatement(
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
         fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${said.peer}`)
       })
-    if ('role' in body) (await import('./directive-room.ts')).checkEarlierRoom(await ask(), body)
     await checkSignatures(trust, signed)
     const answer = await connection![INJECTORS[signed.kind]](bytes)
     const what = await describeBody(body, said, await ask())

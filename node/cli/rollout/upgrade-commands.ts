@@ -377,13 +377,12 @@ export const hastenCommand = defineStatement<StatementOptions & { skipDatabaseRe
     command
       .argument('<upgrade>', 'version or entry hash')
       .option('--skip-database-rehearsal', 'also run "migrateOnce" without rehearsing it on a copy of the database'),
-  run: async (options, [upgrade], { connect, terminal }) => {
+  run: async (options, [upgrade], { connect }) => {
     const { noteDatabaseRehearsal, skipDatabaseRehearsal } = await import('./hasten-database.ts')
-    const skipped = options.skipDatabaseRehearsal && (await skipDatabaseRehearsal(connect, upgrade!, options, terminal))
+    const skipped = options.skipDatabaseRehearsal && (await skipDatabaseRehearsal(connect, upgrade!, options))
     const answer = await makeStatement(connect, options, async (status, making) => {
       const said = { what: 'hasten', target: await findEntryHash(upgrade!, status) } as const
       if (options.peer === undefined) return said
-      if (!skipped) await (await import('./hasten-warning.ts')).confirmHasten(await status(), said.target, terminal)
       await describeEffect(said, status, making)
       if (!skipped) noteDatabaseRehearsal(await status(), said.target, making)
       return said

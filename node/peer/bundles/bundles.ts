@@ -487,7 +487,7 @@ export class Bundles {
     const { quotaBytes, reserveBytes } = this.#init
     if (this.usedBytes + this.#writing + bytes > quotaBytes) {
       throw new Refusal('NoSpace', `${this.#directory}: bundles would exceed their quota of ${quotaBytes} bytes`, {
-        fix: 'raise --bundle-quota, or update any peer of release 0.4.0 or older, for which the code of all versions is kept'
+        fix: 'raise --bundle-quota'
       })
     }
     this.#writing += bytes

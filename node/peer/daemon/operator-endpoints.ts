@@ -142,7 +142,7 @@ export class OperatorEndpoints {
     const separateData = [...core.log.schema.lineages.keys()].filter(
       (object) => !core.removed.has(object) && locality.hasSeparateData(object)
     )
-    return { ...statusOf(init, request), separateData, omittedAddresses: network.omittedAddresses() }
+    return statusOf({ ...init, separateData, omittedAddresses: network.omittedAddresses() }, request)
   }
 
   readonly #recordIn: NonNullable<StatusInit['recordIn']> = ({ bundle }) =>

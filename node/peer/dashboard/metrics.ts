@@ -26,7 +26,7 @@ const ofObjects =
 /** Builds a reader that yields samples for each version that a known peer runs. */
 const ofVersions =
   (read: (health: VersionHealth) => Reading[]) =>
-  ({ health = [] }: Status): Reading[] =>
+  ({ health }: Status): Reading[] =>
     health.flatMap(({ object, versions }) =>
       versions
         .filter(({ run }) => run > 0)
@@ -39,7 +39,7 @@ const SERVED_LABELS = ['object', 'version', 'running']
 
 const ofServed =
   (read: (count: ServedCount, labels: Labels) => Reading[]) =>
-  ({ served = [] }: Status): Reading[] =>
+  ({ served }: Status): Reading[] =>
     served.flatMap((one) => read(one, { object: one.object, version: one.version, running: one.running }))
 
 function histogramOf({ durations, durationSumMs }: ServedCount, labels: Labels): Reading[] {
@@ -134,7 +134,7 @@ export const FIGURES: readonly Figure[] = [
     name: 'upstart_concerns',
     help: 'Conditions that need an operator, by kind and grade (`bad` for a failure, `poor` for an impending failure, `asks` for a pending decision)',
     labels: ['kind', 'grade'],
-    read: ({ concerns = [] }) =>
+    read: ({ concerns }) =>
       [...Map.groupBy(concerns, ({ kind, grade }) => `${kind} ${grade}`).values()].map((some) => {
         const { kind, grade } = some[0]!
         return [{ kind, grade }, some.length]
@@ -144,7 +144,7 @@ export const FIGURES: readonly Figure[] = [
     name: 'upstart_problems',
     help: 'The problems that `upstart status` shows, by their exact kind and severity. `upstart_concerns` groups the same problems into broader kinds',
     labels: ['kind', 'severity'],
-    read: ({ fleetProblems = [] }) =>
+    read: ({ fleetProblems }) =>
       [...Map.groupBy(fleetProblems, ({ kind, severity }) => `${kind} ${severity}`).values()].map((some) => {
         const { kind, severity } = some[0]!
         return [{ kind, severity }, some.length]
@@ -258,7 +258,7 @@ export const FIGURES: readonly Figure[] = [
     name: 'upstart_setting_problems',
     help: 'Settings on this peer that do not work (grade bad) or should be corrected (grade poor)',
     labels: ['grade'],
-    read: ({ problems = [] }) =>
+    read: ({ problems }) =>
       (['bad', 'poor'] as const).map((grade) => [{ grade }, problems.filter((one) => one.grade === grade).length])
   },
   {

@@ -110,7 +110,7 @@ export class Events {
   }
 
   #schedule(status: Pick<Status, 'rollouts'>): string {
-    return event('schedule', status.rollouts ?? [])
+    return event('schedule', status.rollouts)
   }
 
   /** Returns the events for whatever has changed, or an empty string if there is nothing to send. */

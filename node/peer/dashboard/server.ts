@@ -103,7 +103,7 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   get('/api/status', async () => (await withWholeLog(peer.status({ abridged: true }), peer.logPage)) ?? peer.status())
   get('/api/history', () => ({ ...historyOf(core), events: peer.events() }))
   get('/api/matrix', () => matrices(core.log))
-  get('/api/schedule', () => peer.status({ abridged: true }).rollouts ?? [])
+  get('/api/schedule', () => peer.status({ abridged: true }).rollouts)
   get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw))
   get('/api/events/abridged', (request, reply) => abridgedEvents.add(request.raw, reply.hijack().raw))
   route(app, 'POST', '/api/inject', async ({ raw }) => ({ accepted: await upload(raw) }))

@@ -150,20 +150,6 @@ export function neededBundles(
   return needed
 }
 
-/** Returns the bundles that releases up to 0.4.0 need for these objects although the bundles have no code that they run (SPEC B10). */
-export function neededByEarlierReleases(log: UpgradeLog, objects: Iterable<NeedingObject>): Set<string> {
-  const found: LineageVersion[] = []
-  for (const object of objects) {
-    const { current, object: lineage } = object.state
-    const versions = log.schema.versions(lineage)
-    for (const one of [current, versions.at(-1)])
-      if (one != null) found.push(...bringingPast(versions, object.pastOf(one.version), () => true))
-    for (const { className, version } of callsOf(log.schema.at(lineage, current?.version ?? 0)))
-      found.push(...log.schema.versions(log.schema.lineageOf(className) ?? '').filter((one) => one.version >= version))
-  }
-  return new Set(found.map(({ entry }) => entry.manifest.bundle.sha256))
-}
-
 /** Returns the versions of a called class that have an adapter for its caller, and the newest one, which says how calls are routed. */
 const listCalleeCode = (versions: readonly LineageVersion[], called: number): LineageVersion[] =>
   versions.filter(

@@ -5,8 +5,7 @@
  *
  * A peer needs the bundles of the newest upgrade, of the versions that it runs or will install, and of the simulation objects that
  * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips have no keepers, and neither
- * has a removed service that no replacement can involve. Peers of earlier releases need more, so while such a peer is known, this
- * peer deletes none of those bundles.
+ * has a removed service that no replacement can involve.
  *
  * The last few good releases of an application stay too, so that a rollback can return to them (B13). They have keepers, and the
  * application's hosts keep those that they have.
@@ -23,7 +22,6 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { isKeeper } from './keepers.ts'
 import {
   isAllRemoved,
@@ -32,7 +30,6 @@ import {
   listObsolete,
   listServedCode,
   neededBundles,
-  neededByEarlierReleases,
   pendingVersion
 } from './needed-bundles.ts'
 import { BundleTransfer } from './transfer.ts'
@@ -141,7 +138,7 @@ export class BundleRetention {
 
   /** Returns the bundles that are not deleted even if the disk is full. */
   listProtected(): ReadonlySet<string> {
-    return new Set([...this.#listPinned(), ...neededBundles(this.#context, this.#context.hosted).keys()])
+    return new Set(neededBundles(this.#context, this.#context.hosted).keys())
   }
 
   /** Returns the code of the kept releases, with the newest release of each application first. @param isWanted selects the applications */
@@ -157,7 +154,7 @@ export class BundleRetention {
     const { objects } = this.#context
     const own = this.#listKeptCode((object) => objects.get(object)?.state.current != null)
     const held = [...own, ...this.#listDisputed()]
-    return held.length === 0 ? this.#listPinned() : new Set([...this.#listPinned(), ...held.map(bundleOf)])
+    return held.length === 0 ? NO_BUNDLES : new Set(held.map(bundleOf))
   }
 
   /** Lists the entries on the branches of an open fork. Nobody needs their code yet, but the entry that resolves the fork may build on it. */
@@ -172,17 +169,6 @@ export class BundleRetention {
     const served = listServedCode(this.#context)
     const spare = this.#listKeptCode().filter((entry) => !served.includes(entry))
     return spare.reverse().map(bundleOf)
-  }
-
-  /** Returns the bundles that only peers of earlier releases need, if such a peer is known. A peer without an annex may be one. */
-  #listPinned(): ReadonlySet<string> {
-    const { log, hosted, self, statements } = this.#context
-    const pinned = neededByEarlierReleases(log, hosted)
-    if (pinned.size === 0) return pinned
-    const { annexes } = this.#view
-    const isEarlier = ({ record }: SignedRecord, at: number): boolean =>
-      record.peer !== self && annexes.at(at)?.annex.dropsOldCode !== true && !isWrittenOff(record, statements)
-    return this.#view.all().some(isEarlier) ? pinned : NO_BUNDLES
   }
 
   /**
@@ -210,8 +196,8 @@ export class BundleRetention {
   /** Handles a write that has failed because the disk was full. A copy for other peers that does not fit is given up. */
   freeSpace(sha256: string): void {
     if (this.makeRoom(sha256, false) || neededBundles(this.#context, this.#context.hosted).has(sha256)) return
-    const [held, all] = this.pieces.pieceCounts(sha256)
-    if (held > 0 && (held < all || !this.#listPinned().has(sha256))) this.pieces.remove(sha256)
+    const [held] = this.pieces.pieceCounts(sha256)
+    if (held > 0) this.pieces.remove(sha256)
     this.#stopKeeping(sha256)
   }
 
@@ -268,7 +254,7 @@ export class BundleRetention {
     for (const [sha256, since] of this.#idleSince) {
       const at = Math.max(since, this.pieces.lastRequestedAt(sha256)) + this.#context.limits.keepMs
       if (at > now) next = Math.min(next, at)
-      // Since the last assignment, a peer of an earlier release may have appeared, or a faulty release may have recovered.
+      // Since the last assignment, a faulty release may have recovered.
       else if (this.#listHeld().has(sha256) || this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
       else {
         // The bundle is being written or unpacked, so try again later.

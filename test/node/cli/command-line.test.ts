@@ -11,7 +11,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { CallTarget, Value } from '../../../src/index.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { COLOR_SET, INT_SET, writeSources } from '../authoring/pack/sets.ts'
-import { ADDRESS, FakeFleet, MEMBERS } from './fake-fleet.ts'
+import { ADDRESS, assessed, FakeFleet, MEMBERS } from './fake-fleet.ts'
 import { runUpstart } from './run-upstart.ts'
 
 describe('upstart', function () {
@@ -117,7 +117,7 @@ describe('upstart', function () {
       ...status,
       log: [...status.log, second],
       pauses: [],
-      rosters: [{ group: 'g', number: 4, members: MEMBERS }]
+      rosters: [{ group: 'g', number: 4, members: MEMBERS, disputed: false, excluded: [] }]
     }
     assert.equal((await inject()).notes, undefined)
     fleet.status = {
@@ -228,7 +228,7 @@ describe('upstart', function () {
     // The peer is the only member of its roster, so no new roster is sent.
     assert.equal((await json('leave', ...rest)).statement.peer, MEMBERS[0])
     assert.equal(fleet.injected.length, before + 1)
-    fleet.status.rosters = [{ group: 'g', number: 4, members: MEMBERS }]
+    fleet.status.rosters = [{ group: 'g', number: 4, members: MEMBERS, disputed: false, excluded: [] }]
     const { statement, roster } = await json('leave', MEMBERS[1]!.slice(-8), ...rest)
     assert.deepEqual([statement.what, statement.peer], ['leave', MEMBERS[1]])
     const { number, members } = roster.statement
@@ -262,7 +262,7 @@ describe('upstart', function () {
     const { rosters } = fleet.status
     const { left } = fleet.status.peers[1]!
     fleet.status.peers[1]!.left = false
-    fleet.status.rosters = [{ group: 'g', number: 4, members: [...MEMBERS, lost], excluded: [lost] }]
+    fleet.status.rosters = [{ group: 'g', number: 4, members: [...MEMBERS, lost], excluded: [lost], disputed: false }]
     await refused('Usage', ...line)
     fleet.status.rosters[0]!.members.push(other)
     fleet.status.peers.push({ ...fleet.status.peers[1]!, peer: other })
@@ -367,15 +367,9 @@ describe('upstart', function () {
 
   it('status prints the JSON of the peer unchanged, and its text shows why the peer waits', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
+    fleet.status = assessed(fleet.status)
     const told = JSON.parse(JSON.stringify(fleet.status))
-    assert.partialDeepStrictEqual(
-      await json('status', ...rest),
-      { ...told, continuesByItself: true },
-      'of an earlier release'
-    )
-    fleet.status.forecast = null
-    assert.deepEqual(await json('status', ...rest), { ...told, forecast: null })
-    delete fleet.status.forecast
+    assert.deepEqual(await json('status', ...rest), told)
     const { out } = await upstart('status', '--verbose', ...rest)
     for (const part of [
       'version 1: sets (IntSet)',

@@ -3,9 +3,14 @@
 import type { Connection } from '../../../node/cli/connection.ts'
 import type { UpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
 import type { SignedItem } from '../../../node/peer/network/operator-protocol.ts'
+import { findMissingListeners } from '../../../node/peer/status/problems/missing-listeners.ts'
+import { fromFaults } from '../../../node/peer/status/problems/published-faults.ts'
+import { fromSetting } from '../../../node/peer/status/problems/setting-problems.ts'
+import { NO_CONCLUSIONS, withConclusions } from '../../../node/peer/status/report/conclusions.ts'
 import type { History } from '../../../node/peer/status/report/history.ts'
-import type { Status } from '../../../node/peer/status/report/status.ts'
+import type { Concern, PeerStatus, Status } from '../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { advise } from '../../../src/remedy.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 
 export const ADDRESS = '/ip4/127.0.0.1/tcp/1/p2p/12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
@@ -13,6 +18,33 @@ export const MEMBERS = [
   '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK',
   '12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo'
 ]
+
+/** Returns the status of a connected peer that has no services and nothing to report. */
+export const describePeer = (peer: string): PeerStatus => ({
+  ...{ peer, name: null, formerName: null, release: '0.12.0', incarnation: 1, self: false },
+  ...{ connected: true, missed: false, via: null, unreached: null, duplicates: null, addresses: [] },
+  ...{ left: false, leaving: false, excluded: false, gone: false, group: null, ticket: null, labels: {} },
+  ...{ head: { version: 1, hash: 'a'.repeat(64) }, objects: {}, lastBackupAt: null },
+  ...{ waits: {}, health: {}, faults: [], finish: {}, traffic: {} }
+})
+
+/** Completes a concern that a test makes up. */
+export const concernOf = (given: Pick<Concern, 'kind' | 'grade' | 'text' | 'fix'> & Partial<Concern>): Concern => ({
+  ...{ cause: null, peers: [], object: null, version: null, affectsClients: false, keys: [] },
+  heading: { text: given.text, cause: given.cause ?? null },
+  remedy: advise('repair', given.fix),
+  ...given
+})
+
+/** Returns the status with the conclusions that a peer would draw, whose own problems are its settings and its published faults. */
+export function assessed(status: Status): Status {
+  const { peer, peers, objects, at } = status
+  const settings = status.problems.map(fromSetting)
+  const published = fromFaults(peer, peers.find(({ self }) => self)?.faults ?? [], Date.parse(at))
+  const others = published.filter(({ kind }) => !settings.some((one) => one.kind === kind))
+  const own = [...others, ...findMissingListeners(objects)].map((one) => ({ since: at, ...one }))
+  return withConclusions({ ...status, fleetProblems: [], concerns: [] }, [...own, ...settings])
+}
 
 /** Validates injected documents against `trust`, and records them. */
 export class FakeFleet {
@@ -22,15 +54,19 @@ export class FakeFleet {
   readonly calls: unknown[] = []
   closed = 0
   status: Status = {
+    ...structuredClone(NO_CONCLUSIONS),
     fleet: 'f'.repeat(64),
     peer: MEMBERS[0]!,
+    name: null,
     release: '0',
     at: '2030-01-01T12:00:00.000Z',
     upMs: 1,
     http: null,
     addresses: [ADDRESS],
+    omittedAddresses: [],
+    proxies: [],
     head: { version: 1, hash: 'a'.repeat(64) },
-    root: { version: 1, hash: 'f'.repeat(64), expires: '2090-01-01T00:00:00.000Z', lapsed: [] },
+    root: { version: 1, hash: 'f'.repeat(64), expires: '2090-01-01T00:00:00.000Z', lapsed: [], replaced: [] },
     log: [
       {
         version: 1,
@@ -39,12 +75,17 @@ export class FakeFleet {
         replaces: [],
         aborted: false,
         retired: false,
+        ordered: [],
+        servers: [],
+        migrates: [],
         rehearsed: [],
         evidence: null,
         classes: [{ name: 'IntSet', object: 'IntSet', calls: {} }]
       }
     ],
-    unobserved: [],
+    traffic: [],
+    canaries: [],
+    halts: [],
     fork: [],
     locks: [],
     pauses: [
@@ -76,24 +117,21 @@ export class FakeFleet {
         }
       ]
     },
-    rosters: [{ group: 'g', number: 4, members: [MEMBERS[0]!] }],
+    rosters: [{ group: 'g', number: 4, members: [MEMBERS[0]!], disputed: false, excluded: [] }],
     objects: {},
     neighbours: [],
+    joined: true,
     ticket: null,
+    operators: [],
+    expiring: [],
+    relayed: null,
     leaving: null,
     sent: {},
     bundles: { usedBytes: 0, quotaBytes: 2 ** 34, sentBytes: 0 },
     peers: MEMBERS.map((peer, at) => ({
-      peer,
+      ...describePeer(peer),
       self: at === 0,
-      connected: true,
-      missed: false,
-      left: false,
-      excluded: false,
       group: 'g',
-      labels: {},
-      addresses: [],
-      head: { version: 1, hash: 'a'.repeat(64) },
       objects: {
         IntSet: {
           version: 1,
@@ -111,6 +149,10 @@ export class FakeFleet {
     calls: [],
     answered: [],
     guests: [{ object: 'IntSet', class: 'ColorSet', version: 2, delegate: 1, count: 3 }],
+    served: [],
+    separateData: [],
+    unconfined: null,
+    problems: [],
     sandbox: 'none',
     alarms: []
   }
@@ -119,7 +161,8 @@ export class FakeFleet {
   history: History = { peer: MEMBERS[0]!, items: [] }
 
   connect = async (): Promise<Connection> => ({
-    status: async () => this.status,
+    // A test that has made up its own concerns keeps them.
+    status: async () => (this.status.concerns.length > 0 ? this.status : assessed(this.status)),
     history: async () => this.history,
     keptData: async () => null,
     injectUpgrade: async (file) => {

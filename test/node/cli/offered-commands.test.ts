@@ -7,13 +7,12 @@ import { parse } from '@babel/parser'
 import type { Command } from 'commander'
 import { programOf } from '../../../node/cli/command-line.ts'
 import { CommandScope } from '../../../node/cli/command-scope.ts'
-import { withProblems } from '../../../node/peer/status/problems/earlier-releases.ts'
 import { remediesOf } from '../../../node/peer/status/remedies/remedies.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { noteOfHold } from '../../../src/statements/describe.ts'
 import { WAIT_KINDS } from '../../../src/wait-kinds.ts'
 import { assertRunnable, findParseError } from './command-parser.ts'
-import { ADDRESS, FakeFleet } from './fake-fleet.ts'
+import { ADDRESS, assessed, FakeFleet } from './fake-fleet.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const FILES = globSync('{node,src,sim}/**/*.{ts,tsx}', { cwd: ROOT }).filter((path) => !path.endsWith('.d.ts'))
@@ -175,7 +174,7 @@ describe('commands that messages suggest', () => {
         const why = { kind, peers: [status.peer], statement: pause.hash }
         const record = { ...peer.objects['IntSet']!, why, failed: [{ version: 2, reason: 'it threw' }] }
         peer.objects['IntSet'] = record
-        const remedy = remediesOf(withProblems(status), peer, 'IntSet', record)
+        const remedy = remediesOf(assessed(status), peer, 'IntSet', record)
         assert.ok(remedy.length > 0)
         assertRunnable(remedy)
       }

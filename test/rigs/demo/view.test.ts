@@ -15,6 +15,7 @@ const object = (change: Partial<ObjectStatus> = {}): ObjectStatus => ({
   reason: '',
   failed: [],
   className: 'KV',
+  entrance: 'calls',
   futures: [],
   futureReason: '',
   progress: 0,

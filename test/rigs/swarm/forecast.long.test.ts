@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict'
 import type { Status } from '../../../node/peer/status/report/status.ts'
 import { drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
-import { readReasonFacts } from '../../../src/schedule/earlier-releases.ts'
 import { loadPageText } from '../../node/peer/dashboard/page-text.ts'
 import { assertOneVerdict, assertWordingIsIgnored } from '../../node/peer/status/one-verdict.ts'
 import { SimulatedDaemon } from './daemon.ts'
@@ -52,27 +51,6 @@ describe('C51: the forecast in the states that the swarm reaches', function () {
 
   it('no verdict changes if every reason is reworded', () => {
     for (const status of statuses) assertWordingIsIgnored(status)
-  })
-
-  it('J3: the sentence of each wait still tells earlier releases its times', () => {
-    const waits = statuses.flatMap(({ peers }) =>
-      peers
-        .filter(({ self }) => self)
-        .flatMap(({ waits = {}, objects }) =>
-          Object.entries(waits).map(([name, wait]) => ({ wait, ...objects[name]! }))
-        )
-    )
-    // The status replaces the sentence of a peer that a halt holds back, and no sentence has ever named the limit of a hook.
-    const timed = waits.filter(
-      ({ wait, why, reason }) => wait.kind === why?.kind && wait.kind !== 'beforeStop' && !reason.endsWith('is halted')
-    )
-    assert.ok(timed.some(({ wait }) => wait.deadline !== undefined && wait.until !== undefined))
-    for (const { wait, reason } of timed) {
-      const { until, deadline } = readReasonFacts(reason)
-      assert.equal(deadline && deadline / 1000, wait.deadline, reason)
-      // A sentence that has no time of its own may quote that of the awaited peer.
-      if (wait.until !== undefined) assert.equal(until! / 1000, wait.until, reason)
-    }
   })
 
   it('the law notices a forecast that calls a stuck roll-out moving', () => {

@@ -1,7 +1,6 @@
 /** Restarts a service on one host, so that it reads its secrets again (SPEC C68, S53). */
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import type { Signer } from '../../../../src/trust/keys.ts'
-import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
 import { oneLine } from '../../../base/os/text-layout.ts'
 import { isFormerMember } from '../../../peer/status/report/absent-hosts.ts'
 import { isGone, isSwitching } from '../../../peer/status/report/peer-status.ts'
@@ -20,8 +19,6 @@ import { type HostResult, notUpdated, type SecretsOptions, type SecretsPlan } fr
 const POLL_MS = 500
 /** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
 const RELOAD_MS = 30_000
-/** The first release whose peers can restart a service while a member of their group is offline. */
-const PASSES_OFFLINE = '0.6.0'
 
 export interface RestartEnding extends HostResult {
   /** The run of the order, if one was sent and has not succeeded. */
@@ -59,16 +56,16 @@ export class SecretsRestarts {
     const peer = status.peers.find((one) => one.peer === id && !one.missed)
     if (peer === undefined) return postpone('its peer cannot be reached')
     if (!this.readsFile(peer)) return { outcome: 'written' }
-    const waitsBecause = this.#findReasonToWait(peer)
-    if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
-      return postpone(`a host is offline, and ${waitsBecause}`)
+    const isRolling = this.#isRolling()
+    if (isRolling && this.#needsOfflineMember(status, peer))
+      return postpone('a host is offline, and the schedule has "rolling"')
     const { connect, terminal } = this.#steps
     // In a restart, `--host` would select a member to force.
     const { host: _, ...options } = this.#steps.options
     const member = { peer: id, signers: await this.readSigners() }
     let run: number | undefined
     const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
-      if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
+      if (!isRolling) await host.markOrder(this.#plan.wanted.file, planned)
       await host.noteRestart(this.#plan.wanted.file)
       run = planned.run
     }
@@ -87,14 +84,13 @@ export class SecretsRestarts {
     }
   }
 
-  /** Says why a restart on this peer has to wait for offline members, if it has to (S53). */
-  #findReasonToWait(peer: PeerStatus): string | undefined {
+  /** Whether a restart has to wait for offline members (S53). */
+  #isRolling(): boolean {
     const { service, history } = this.#plan
     // A first version has no constraints in its schedule, and the service file may not have been deployed yet.
     const schedules = [service.settings.schedule, history.newest?.upgrade.schedule]
     const constraints = schedules.flatMap((schedule) => schedule?.constraints ?? [])
-    if (constraints.some(({ kind }) => kind === 'rolling')) return 'the schedule has "rolling"'
-    return isAtLeast(peer, PASSES_OFFLINE) ? undefined : `its peer is older than upstart-peer ${PASSES_OFFLINE}`
+    return constraints.some(({ kind }) => kind === 'rolling')
   }
 
   /** A service that is down needs no permit. */
@@ -112,7 +108,7 @@ export class SecretsRestarts {
     const { history, wanted } = this.#plan
     const findInstallation = ({ objects: { [history.object]: record } }: PeerStatus): string | undefined =>
       record !== undefined && isSwitching(record) ? `it is installing version ${record.target}` : undefined
-    const findRefusal = ({ faults = [] }: PeerStatus): string | undefined =>
+    const findRefusal = ({ faults }: PeerStatus): string | undefined =>
       faults.some(({ kind, fields }) => kind === 'permission' && fields?.['need'] === wanted.file)
         ? `its peer does not allow ${wanted.file}`
         : undefined

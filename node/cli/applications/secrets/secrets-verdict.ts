@@ -11,7 +11,6 @@ import {
   failsMore,
   mostlyFails
 } from '../../../../src/schedule/traffic-comparison.ts'
-import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
 import { findCase } from '../../../peer/status/health/fleet-health.ts'
 import { findFrontPageFault, listWorkers } from '../../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../../peer/status/report/status.ts'
@@ -22,8 +21,6 @@ export const ENOUGH_REQUESTS = 16
 export const FLAWLESS: CallCounts = { calls: DEFAULT_WORSE.calls, failed: 0 }
 /** A guard can wait for stronger evidence, but a watch has to end. Chance alone exceeds this deviation in one of 160 watches. */
 const LIKELY = { deviation: 2.5, failed: 3 }
-/** The first release whose peers count health checks separately. */
-const COUNTS_PROBES = '0.7.0'
 
 /** `calls` includes the `probes` of the health path, as the figures of a guard do. */
 export interface Requests extends CallCounts {
@@ -91,9 +88,9 @@ function listFaults(peer: PeerStatus, object: string): Map<string, string> {
 export function readService({ peers, served }: Status, id: string, object: string): Reading | undefined {
   const peer = peers.find((one) => one.peer === id && !one.missed)
   if (peer?.objects[object] === undefined) return undefined
-  const counts = peer.self ? served?.filter((one) => one.object === object) : undefined
+  const counts = peer.self ? served.filter((one) => one.object === object) : undefined
   const totals = counts?.reduce((sum: Requests, one) => addRequests(sum, one), NO_REQUESTS)
-  return { peer, faults: listFaults(peer, object), recent: peer.traffic?.[object]?.recent ?? NO_REQUESTS, totals }
+  return { peer, faults: listFaults(peer, object), recent: peer.traffic[object]?.recent ?? NO_REQUESTS, totals }
 }
 
 const mostlySucceeds = ({ calls, failed }: CallCounts): boolean => 2 * failed <= calls
@@ -160,8 +157,6 @@ export function conclude(comparison: Comparison): Verdict {
   if (requests === undefined) return { kind: 'untested', reason: 'its requests could not be counted from this machine' }
   if (real === 0) return { kind: 'untested', reason: 'no real request has tested it' }
   if (exceedsLimits(requests, NO_REQUESTS, limits)) return { kind: 'untested', reason: describeFailures(requests) }
-  if (!isAtLeast(now.peer, COUNTS_PROBES))
-    return { kind: 'untested', reason: 'its peer is too old to tell real requests from health checks' }
   return {
     kind: real < ENOUGH_REQUESTS ? 'untested' : 'passed',
     reason: `tested by ${formatCount(real, 'real request')}`

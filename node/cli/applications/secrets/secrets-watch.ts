@@ -69,7 +69,7 @@ export class HostWatch {
   }: Pick<SecretsState, 'isOnTrial' | 'isRestored'>): Promise<Reading | undefined> {
     const reading = await this.#init.read()
     if (reading === undefined) return undefined
-    const { usual = FLAWLESS } = reading.peer.traffic?.[this.#init.object] ?? {}
+    const { usual = FLAWLESS } = reading.peer.traffic[this.#init.object] ?? {}
     if (isOnTrial) return { ...reading, faults: new Map(), recent: usual, isOnTrial }
     if (!isRestored || !exceedsLimits(reading.recent, usual)) return reading
     const sample = await this.#sample(reading)
@@ -175,14 +175,14 @@ export class HostWatch {
   /** Waiting shows nothing about a service that has neither clients nor workers. */
   #isSoaking({ peer, totals = NO_REQUESTS }: Reading, watchedMs: number): boolean {
     const { object } = this.#init
-    const served = countReal(totals) + (peer.traffic?.[object]?.served ?? 0)
+    const served = countReal(totals) + (peer.traffic[object]?.served ?? 0)
     const isInUse = served > 0 || listWorkers(peer, object).length > 0
     return isInUse && watchedMs < this.#soakMs
   }
 
   #awaitsRequests({ before, now, requests = NO_REQUESTS, limits }: Comparison, silentMs: number): boolean {
     if (silentMs >= SILENCE_MS) return false
-    const hasClients = ({ peer }: Reading): boolean => (peer.traffic?.[this.#init.object]?.perSecond ?? 0) > 0
+    const hasClients = ({ peer }: Reading): boolean => (peer.traffic[this.#init.object]?.perSecond ?? 0) > 0
     // The rate lags by some seconds.
     const sinceBaseline = countReal(countSince(before, now) ?? NO_REQUESTS)
     if (sinceBaseline === 0 && ![before, now].some(hasClients)) return false

@@ -190,7 +190,7 @@ class SecretsChange {
     if (state.isPending) return 0
     const { object } = this.#plan.history
     if (!peer!.objects[object]!.serving) return 1
-    return (peer!.traffic?.[object]?.served ?? 0) >= ENOUGH_REQUESTS ? 2 : 3
+    return (peer!.traffic[object]?.served ?? 0) >= ENOUGH_REQUESTS ? 2 : 3
   }
 
   async #update(one: Examined): Promise<HostResult> {

@@ -46,7 +46,7 @@ export interface PreparedReturn extends FoundRollback {
   undone: UndoneRelease
 }
 
-/** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
+/** The status lacks these facts if its peer does not have the bundle. */
 export function withRecord(status: Status, version: number, record: ReleaseRecord | undefined): Status {
   if (record === undefined) return status
   const { corrects, supersedes, followsUnserved, irreversible, earlierIrreversible } = record

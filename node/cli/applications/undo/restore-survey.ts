@@ -43,7 +43,6 @@ export function askingHosts(connect: Connect, root: Uint8Array, given: readonly 
 
 /** Returns the host's kept data, or the reason why the host cannot be covered. */
 async function askOne(ask: AskHost, host: PeerStatus, object: string, version: number): Promise<KeptData | string> {
-  if (host.obeys?.includes('restore') !== true) return 'it runs a release of upstart-peer before 0.6.0'
   const kept = await ask(host, (connection) => connection.keptData(object, version)).catch(toRefusal)
   if (kept instanceof Refusal) return kept.code === 'Unreachable' ? 'it cannot be reached' : kept.problem
   if (kept === null) return 'it has no copy of the earlier data'
@@ -73,7 +72,7 @@ export async function surveyHosts(
   return survey
 }
 
-/** A directive cannot be withdrawn. A peer of release 0.5.0 lists one without saying what it covers. */
+/** A directive cannot be withdrawn. */
 export const mayBeOrdered = (
   { directives = [] }: Pick<Status, 'directives'>,
   rollback: string,
@@ -81,7 +80,7 @@ export const mayBeOrdered = (
 ): boolean =>
   directives
     .filter(({ what, isLapsed }) => what === 'restore' && !isLapsed)
-    .some(({ covers }) => covers === undefined || (covers.target === rollback && covers.peers.includes(peer)))
+    .some(({ covers }) => covers?.target === rollback && covers.peers.includes(peer))
 
 function describeChange({ name, unit, written, returning }: NonNullable<KeptData['changes']>[number]): string {
   const place = unit === 'row' ? `table ${name}` : name

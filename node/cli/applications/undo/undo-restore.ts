@@ -17,7 +17,6 @@ import { writeWhole } from '../../../base/files/whole-file.ts'
 import { unwritable } from '../../../base/os/system-errors.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../peer/bundles/upgrade-file.ts'
 import { passWithCurrentData } from '../../../peer/status/applications/kept-copies.ts'
-import { withProblems } from '../../../peer/status/problems/earlier-releases.ts'
 import { nameRelease } from '../../../peer/status/remedies/rollback-choice.ts'
 import { replaceVersion } from '../../../peer/status/remedies/version-remedies.ts'
 import type { Status } from '../../../peer/status/report/status.ts'
@@ -27,7 +26,6 @@ import { expiresAt, lacksSignatures, type UndoOptions } from '../../authoring/un
 import { type Answer, askYesOrNo, printMessage, type Terminal, withNotes } from '../../command-output.ts'
 import { type Connect, type Connection, checkDocument, connected } from '../../connection.ts'
 import { conflict, readRoot, readSigners } from '../../options.ts'
-import { checkTakes } from '../../rollout/command-effect.ts'
 import { checkRoom } from '../../rollout/directive-room.ts'
 import { findUpgradeObstacles, withObstacles } from '../../rollout/obstacles.ts'
 import { sequenceAt } from '../../rollout/statement.ts'
@@ -72,8 +70,7 @@ export async function restoreData(
   const root = await readRoot(options.root)
   const ask = askingHosts(connect, root, options.peer ?? [])
   return await connected(connect, root, options.peer, async (connection) => {
-    const status = withProblems(await connection.status())
-    checkTakes('directive', status)
+    const status = await connection.status()
     await using code = new FleetCode(connect, options, status)
     const rollback = await findRestoringRollback(connection, code, status, name, options, terminal)
     const survey = await surveyCoverage(ask, status, rollback)

@@ -11,7 +11,6 @@ import {
   type RollbackVersion
 } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { readCommitOf } from '../../../authoring/application/release-contents.ts'
-import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
 import { START_HOLDER } from '../../../peer/status/remedies/lost-code.ts'
 import {
   type BundleFacts,
@@ -41,8 +40,6 @@ export interface UndoRequest {
 
 const SEE_HISTORY: Remedy = advise('inspect', 'see which releases can be returned to', upstart`history`)
 const FURTHER_BACK = 'to go further back'
-/** The first release whose hosts go straight to a rollback that follows the version of another service (L26). */
-const REACHES_APPENDED = '0.10.0'
 
 const objectOf = ({ classes }: LoggedUpgrade): string => classes[0]!.object
 
@@ -294,7 +291,7 @@ export function checkAppendable(status: Status, object: string, { target }: Chos
   const hasWay = (host: PeerStatus): boolean => {
     const { version } = host.objects[object]!
     if (version === newest.version) return true
-    if (isIndirect || !isAtLeast(host, REACHES_APPENDED)) return false
+    if (isIndirect) return false
     // A host that is further behind installs the target first.
     return version >= target.origin || standingOf(status, target.origin) !== 'withdrawn'
   }

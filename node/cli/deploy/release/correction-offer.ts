@@ -2,7 +2,6 @@
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../../authoring/application/release-history.ts'
 import type { ServiceFile } from '../../../authoring/application/service-file.ts'
-import { withProblems } from '../../../peer/status/problems/earlier-releases.ts'
 import { findObstructing } from '../../../peer/status/remedies/version-remedies.ts'
 import { askYesOrNo } from '../../command-output.ts'
 import type { Steps } from '../../fleet/steps.ts'
@@ -22,7 +21,7 @@ export async function offerCorrection<Fleet extends FleetUpgrades>(
   output: Pick<ReleaseOutput, 'warn'>
 ): Promise<Fleet> {
   const { object } = new ReleaseHistory(fleet, settings.name)
-  const found = findObstructing(withProblems(fleet.status), object, settings.migrateOnce !== undefined)
+  const found = findObstructing(fleet.status, object, settings.migrateOnce !== undefined)
   if (found === undefined) return fleet
   const { version } = found.release
   const { firstFaulty = Number.POSITIVE_INFINITY } = fleet

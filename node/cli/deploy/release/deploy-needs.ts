@@ -32,7 +32,7 @@ interface Lack {
 /** Returns the permissions that a peer evidently has, because it serves a version that needs them. They may come from a flag. */
 function listEvident({ versions, object }: ReleaseHistory, peer: PeerStatus | undefined): string[] {
   const record = peer?.objects[object]
-  if (record?.serving !== true || peer!.faults?.some(({ kind }) => kind === 'permission') === true) return []
+  if (record?.serving !== true || peer!.faults.some(({ kind }) => kind === 'permission')) return []
   return listNeeds(versions.find(({ version }) => version === record.version)?.upgrade.needs)
 }
 

@@ -8,11 +8,9 @@ import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { option, step } from '../../../../src/remedy.ts'
-import { isBareName } from '../../../../src/upgrade/application/application-paths.ts'
 import { describeHidden } from '../../../../src/upgrade/application/volumes.ts'
 import { Checkout } from '../../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../../authoring/application/release-history.ts'
-import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
 import { listScratch, markDirectories, type ServiceFile } from '../../../authoring/application/service-file.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
@@ -67,9 +65,7 @@ export async function askForStrays(
     for (const path of strays?.notDirectories ?? []) notDirectories.add(path)
     if (strays?.problem === undefined) return []
     const paths = strays.files.map(({ path }) => path)
-    const lacksForm = !isAtLeast(host, '0.8.0') && [...paths, ...rules.data].some(isBareName)
-    const fix = lacksForm ? `${strays.fix}. In "data", write a file without an extension as { file: PATH }` : strays.fix
-    return [{ ...strays, fix, ...describeHidden(paths, settings.volumes), host: nameOf(host) }]
+    return [{ ...strays, ...describeHidden(paths, settings.volumes), host: nameOf(host) }]
   }
   const found = await Promise.all(hosts.slice(0, MAX_HOSTS).map(ask))
   for (const path of notDirectories)

@@ -4,8 +4,7 @@ import { option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import { decodeMarkers } from '../../../../src/upgrade/version-facts.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
 import { foreseeLagging } from '../../../authoring/application/superseded-releases.ts'
-import { listServiceHosts, listStranded, listUnaware } from '../../../peer/status/applications/host-risks.ts'
-import { withProblems } from '../../../peer/status/problems/earlier-releases.ts'
+import { listStranded } from '../../../peer/status/applications/host-risks.ts'
 import { staysBehind } from '../../../peer/status/problems/migration-kinds.ts'
 import { peerArgument } from '../../../peer/status/remedies/peer-remedies.ts'
 import { goOnAtOnce, IF_OLD_CODE_WORKS } from '../../../peer/status/remedies/version-remedies.ts'
@@ -38,7 +37,7 @@ export function foreseeMigrationWait(
   const stranded = listStranded(status, object)
   const isOpen = standingOf(status, preceding) === 'good' && !isHalted(status, object, preceding)
   const mayPass = isOpen && held.some((host) => stranded.includes(host))
-  if (mayPass && listUnaware(listServiceHosts(status, object)).length === 0) {
+  if (mayPass) {
     const flags = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
     const deploy = step('deploy the same code again', upstart`deploy ${flags}`)
     remedy.push(option('replace', 'if it cannot be installed there', deploy))
@@ -59,7 +58,7 @@ export async function announceMigrationWait(
   const planned = { object, version: definition.version, good: good.version, passed: passedHosts }
   // The hosts may have moved on during the build.
   const status = (await fleet.readStatus?.()) ?? fleet.status
-  const wait = foreseeMigrationWait(withProblems(status), planned)
+  const wait = foreseeMigrationWait(status, planned)
   if (wait === undefined) return
   report.warnOfMigrationWait(wait)
   if (options.dryRun === true) return

@@ -19,7 +19,6 @@ import { SERVICE_FILE, type ServiceFile } from '../../../authoring/application/s
 import { keyNamesFor, signersText } from '../../../peer/keys/key-names.ts'
 import { listServiceHosts } from '../../../peer/status/applications/host-risks.ts'
 import { suspectOf } from '../../../peer/status/health/fleet-health.ts'
-import { withProblems } from '../../../peer/status/problems/earlier-releases.ts'
 import { standingOf } from '../../../peer/status/report/logged-standing.ts'
 import { findRemovedName } from '../../../peer/status/rollout/upgrade-end.ts'
 import type { FleetContext } from '../../context/context-file.ts'
@@ -43,9 +42,9 @@ export interface PromotionSource {
 /** A version keeps the standing `good` once it has worked, even if it fails now. */
 function findTrouble(history: ReleaseHistory, good: ServiceVersion): string | undefined {
   if (history.isBarred || !history.isInstalled(good)) return 'held back'
-  const status = withProblems(history.fleet.status)
+  const { status } = history.fleet
   if (suspectOf(status, good.version) === 'version') return 'the likely cause of failures'
-  return status.halts?.some(({ version }) => version === good.version) === true ? 'halted' : undefined
+  return status.halts.some(({ version }) => version === good.version) ? 'halted' : undefined
 }
 
 /** `wait` returns once all hosts run the release, although its soak goes on. Before that, `hasten` would skip more than the soak. */
@@ -200,7 +199,7 @@ export class Promotion implements AsyncDisposable {
     } catch (cause) {
       if (!(cause instanceof Refusal)) throw cause
       const isForIt = cause.remedy?.[0]?.steps[0]?.command?.argv.includes(this.#from) === true
-      const fix = isForIt ? cause.remedy! : advise('inspect', 'look at it', upstart`status --context ${this.#from}`)
+      const fix = isForIt ? cause.remedy : advise('inspect', 'look at it', upstart`status --context ${this.#from}`)
       throw new Refusal(cause.code, `in the fleet ${this.#context.name}, ${cause.problem}`, { fix, cause })
     }
   }

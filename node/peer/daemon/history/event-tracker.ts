@@ -115,7 +115,7 @@ export class EventTracker {
     this.#polls += 1
     this.#ends.onStatus(status)
     const changes: Changes = { recorded: this.findHostEvents(status), announced: [] }
-    const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
+    const current = new Map(status.fleetProblems.map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
     for (const [id, problem] of current)
       if (!this.#isPremature(problem, status)) this.#onPresent(id, problem, status, changes)
@@ -191,7 +191,7 @@ export class EventTracker {
     // Until the peer has settled, the annexes of other peers may be missing, and their counts would seem new when they arrive.
     const counts = this.#polls < POLLS_TO_SETTLE ? { ...this.#restarts } : {}
     const crashes = listHeard(status).flatMap((host) =>
-      Object.entries(host.health ?? {}).flatMap(([object, { version, restarts = 0, cause }]): FleetEvent[] => {
+      Object.entries(host.health).flatMap(([object, { version, restarts = 0, cause }]): FleetEvent[] => {
         if (restarts === 0) return []
         const key = `crash/${host.peer}/${object}/${version}`
         counts[key] = restarts

@@ -5,12 +5,11 @@ import {
   type ReportedTask,
   type ReportedTurn
 } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { hasBegun } from '../../../../src/overlay/protocol/turn.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import type { FleetEvent } from '../../status/report/history.ts'
 import { nameOf } from '../../status/report/peer-status.ts'
 import type { PeerStatus } from '../../status/report/status.ts'
-import { keyOfTurn, reportTurn } from '../reports/recent-turns.ts'
+import { keyOfTurn } from '../reports/recent-turns.ts'
 
 /** What the history has last seen of a peer. */
 export const hostMarkSchema = z.object({
@@ -18,7 +17,7 @@ export const hostMarkSchema = z.object({
   release: z.string(),
   boot: z.string().optional(),
   turns: z.array(z.string()),
-  /** Releases up to 0.5.0 stored no tasks. */
+  /** It is omitted if there are none. */
   tasks: z.array(z.string()).optional()
 })
 export type HostMark = z.infer<typeof hostMarkSchema>
@@ -64,10 +63,8 @@ export function findHostEvents(
   before: HostMark | undefined,
   at: string
 ): { mark: HostMark; events: HostEvent[] } | undefined {
-  const { incarnation, release, boot, reportsAll, turn, recentTurns } = host
-  if (incarnation === undefined || release == null || reportsAll === undefined) return undefined
-  // Release 0.3.0 publishes only its current turn.
-  const turns = recentTurns ?? (hasBegun(turn) ? [reportTurn(turn!)] : [])
+  const { incarnation, release, boot, recentTurns: turns = [] } = host
+  if (release === null) return undefined
   const news = turns.filter((one) => !before?.turns.includes(keyOfTurn(one)))
   const known = [...(before?.turns ?? []), ...news.map(keyOfTurn)].slice(-REMEMBERED_TURNS)
   const newTasks = (host.recentTasks ?? []).filter((one) => !before?.tasks?.includes(keyOfTask(one)))

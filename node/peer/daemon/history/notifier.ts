@@ -44,7 +44,7 @@ export interface Notification extends Announcement {
 }
 
 export function toNotification(event: Announcement, status: Pick<Status, 'fleet' | 'peer' | 'name'>): Notification {
-  const { fleet, peer, name = null } = status
+  const { fleet, peer, name } = status
   const fix = event.remedy?.length ? `; fix: ${formatRemedy(event.remedy)}` : ''
   const text = `[upstart ${shortHash(fleet)}] ${event.text} (seen by ${nameOf({ peer, name })})${fix}`
   return { ...event, text, key: `${event.id}-${event.event}`, fleet, sender: { peer, name } }

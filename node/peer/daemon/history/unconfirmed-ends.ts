@@ -47,8 +47,8 @@ export class UnconfirmedEnds {
       return host.objects[object ?? '']?.serving === false && this.#restartedAt(last, peer) > 0
     }
     if (last !== undefined || kind === 'operator-ticket') return false
-    if (peer === undefined) return status.joined === false || status.fleetProblems!.some((one) => one.kind === 'alone')
-    if (status.rosters.some(({ excluded }) => excluded?.includes(peer))) return false
+    if (peer === undefined) return !status.joined || status.fleetProblems.some((one) => one.kind === 'alone')
+    if (status.rosters.some(({ excluded }) => excluded.includes(peer))) return false
     return status.peers.length < 2 || status.rosters.some(({ members }) => members.includes(peer))
   }
 

@@ -74,14 +74,13 @@ const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => he
 
 export function titleOf(status: Status): string {
   const { text } = headlineOf(status)
-  const [worst] = status.concerns ?? []
+  const [worst] = status.concerns
   const spared = worst && describeSparedHosts(status, worst)
   return sentence(describeOutage(status) ?? (spared === undefined ? text : `${text}; ${spared}`))
 }
 
 function Verdict({ status }: { status: Status }) {
-  const mood =
-    status.concerns?.length || findUnlisted(status) ? 'wrong' : status.unobserved?.length ? undefined : 'calm'
+  const mood = status.concerns.length || findUnlisted(status) ? 'wrong' : status.unobserved.length ? undefined : 'calm'
   return <span class={mood}>{sentence(verdictOf(status))}</span>
 }
 

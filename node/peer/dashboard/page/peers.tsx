@@ -67,7 +67,7 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
   const [isOpen, open] = useState(false)
   const { peer, object, version, target, standing, activity, sinceMs } = row
   // The last rate of an unreachable peer says nothing about the present.
-  const perSecond = peer.missed ? undefined : peer.traffic?.[object]?.perSecond
+  const perSecond = peer.missed ? undefined : peer.traffic[object]?.perSecond
   const figure = figureOf(activity, now)
   return (
     <tbody class={standing}>

@@ -2,7 +2,6 @@
  * The steps of the running schedule: which are done, which is current, and when the next one is due. The reason for a halt is in
  * the headline, and the reasons for waits are in the table of peers.
  */
-import { partsOf } from '../../status/earlier-releases.ts'
 import { describeDue } from '../../status/report/service-summary.ts'
 import type { Status } from '../../status/report/status.ts'
 import { Card, sentence } from './parts.tsx'
@@ -10,10 +9,10 @@ import { Card, sentence } from './parts.tsx'
 const STATES = { done: 'Done', now: 'In progress', halted: 'Halted', next: 'Not started' }
 
 export function Steps({ status, object, now }: { status: Status; object: string; now: number }) {
-  const rollout = status.rollouts?.find((one) => one.object === object)
+  const rollout = status.rollouts.find((one) => one.object === object)
   if (rollout === undefined) return null
   const { className, version, steps } = rollout
-  const canaries = status.canaries?.find((one) => one.object === object && one.version === version)
+  const canaries = status.canaries.find((one) => one.object === object && one.version === version)
   return (
     <Card
       id="steps"
@@ -22,8 +21,7 @@ export function Steps({ status, object, now }: { status: Status; object: string;
     >
       <ol class="steps">
         {steps.map((step, at) => {
-          const { state, peers } = step
-          const { title, constraints } = partsOf(step)
+          const { state, peers, title, constraints } = step
           const due = describeDue(step, now)
           return (
             <li key={at} class={state} aria-current={state === 'now' || state === 'halted' ? 'step' : undefined}>

@@ -20,7 +20,7 @@ const PROBLEM_ROWS: readonly [title: string, count: (one: VersionHealth) => numb
 ]
 
 export function Versions({ status, object }: { status: Status; object: string }) {
-  const health = status.health?.find((one) => one.object === object)
+  const health = status.health.find((one) => one.object === object)
   const countOffline = (version: number): number =>
     status.peers.filter((one) => isOffAsAllowed(one) && one.objects[object]?.version === version).length
   const versions = (health?.versions ?? [])
@@ -87,7 +87,7 @@ function Figure({ status, object, version, figure }: FigureProps) {
   const traffic = trafficOf(status, object).find((one) => one.version === version)
   if (traffic === undefined) return <td>-</td>
   const before = figure === 'rate' || traffic.baseline === null ? '-' : formatFigures(traffic.baseline)[figure]
-  const cause = status.halts?.find((one) => one.object === object && one.version === version)?.cause
+  const cause = status.halts.find((one) => one.object === object && one.version === version)?.cause
   const halting = cause?.endsWith('latency')
     ? 'p99'
     : cause?.endsWith('errors') || cause === 'no-baseline'

@@ -1,7 +1,6 @@
 /** Derives the markers with which a release names its first hosts (SPEC S69), and those that its migration passes (L50). */
 import { Refusal } from '../../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../../src/format.ts'
-import { advise, upstart } from '../../../../src/remedy.ts'
 import { gatesOf } from '../../../../src/schedule/gates.ts'
 import { type FirstHosts, MAX_NAMED_HOSTS, type PassedHosts } from '../../../../src/schedule/markers.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule } from '../../../../src/schedule/schedule.ts'
@@ -11,7 +10,7 @@ import { decodeMarkers, decodeVersion } from '../../../../src/upgrade/version-fa
 import { nameIn, nameOf, namesIn } from '../report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../report/status.ts'
 import type { Observed } from '../report/status-evidence.ts'
-import { describeHost, listFailedHosts, listStranded, listUnaware, NAMES_HOSTS } from './host-risks.ts'
+import { describeHost, listFailedHosts, listStranded } from './host-risks.ts'
 
 type Known = Observed & Pick<Status, 'pauses' | 'tally'>
 
@@ -85,12 +84,7 @@ const countExcess = ({ constraints }: Schedule, markers: number): number =>
 const adviseRoom = (excess: number): string => `remove ${formatCount(excess, 'constraint')} from the schedule`
 
 /** Returns why the release cannot have this many further markers, or undefined if it can. */
-function findObstacle({ hosts, schedule }: PlannedRelease, markers: number): Refusal | undefined {
-  const unaware = listUnaware(hosts).map(nameOf)
-  if (unaware.length > 0) {
-    const problem = `nothing was signed, because a release that names hosts needs upstart-peer ${NAMES_HOSTS} or newer on ${formatSome(unaware.sort())}`
-    return new Refusal('PeerTooOld', problem, { fix: advise('repair', 'update the peers', upstart`host update`) })
-  }
+function findObstacle({ schedule }: PlannedRelease, markers: number): Refusal | undefined {
   const excess = countExcess(schedule, markers)
   if (excess <= 0) return undefined
   return new Refusal('Usage', 'nothing was signed, because the schedule has no room to name hosts', {

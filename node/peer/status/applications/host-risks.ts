@@ -6,13 +6,10 @@ import { appliesTo, singlesOutHosts } from '../../../../src/statements/pause-sco
 import type { CandidateHost } from '../../../../src/upgrade/standing/first-hosts.ts'
 import { listCases, suspectOf } from '../health/fleet-health.ts'
 import { findLogged } from '../report/logged-versions.ts'
-import { findFailure, hostsService, isAtLeast, isGone, isMisplacedOn, isSwitching } from '../report/peer-status.ts'
+import { findFailure, hostsService, isGone, isMisplacedOn, isSwitching } from '../report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status, Symptom } from '../report/status.ts'
 import { type Observed, originOf } from '../report/status-evidence.ts'
 import { isCleared } from './served-releases.ts'
-
-/** The first release of upstart-peer that can read the hosts that a release names. An earlier one would never install that release. */
-export const NAMES_HOSTS = '0.10.0'
 
 /** These symptoms do not make a host go first, because it still serves requests that a bad release could break. */
 const MILD: ReadonlySet<Symptom> = new Set(['slow', 'restarting'])
@@ -21,10 +18,6 @@ export type Known = Observed & Partial<Pick<Status, 'pauses'>>
 
 export const listServiceHosts = ({ peers }: Pick<Status, 'peers'>, object: string): PeerStatus[] =>
   peers.filter((peer) => !isGone(peer) && hostsService(peer, object) && !isMisplacedOn(peer, object))
-
-/** An offline host whose release is not known counts too, because it might never be able to follow. */
-export const listUnaware = (hosts: readonly PeerStatus[]): PeerStatus[] =>
-  hosts.filter((host) => !isAtLeast(host, NAMES_HOSTS))
 
 /** Whether a hold would apply to the next release of a service. */
 function isHeld({ pauses = [], log }: Known, object: string, { peer, labels }: PeerStatus): boolean {
@@ -87,7 +80,6 @@ export function findOtherCanary(status: Known, faulty: LoggedUpgrade): { doubted
   if (doubted === undefined || alike.length > 0) return undefined
   if (faulty.drawsCanaries !== true || isCleared(faulty)) return undefined
   const hosts = listServiceHosts(status, object)
-  if (listUnaware(hosts).length > 0) return undefined
   const others = hosts.filter(({ peer }) => peer !== doubted).map((host) => describeHost(status, object, host))
   // Once a second host has tried such code, the first one explains nothing.
   if (others.some(({ standing = 'good' }) => standing !== 'good')) return undefined

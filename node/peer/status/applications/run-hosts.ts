@@ -9,7 +9,7 @@ import type { PeerStatus, Status } from '../report/status.ts'
 import { findReachableHost, listOpenRuns } from './migration-runs.ts'
 
 const isAble = (host: PeerStatus): boolean =>
-  host.startId !== undefined && !host.missed && !isGone(host) && host.leaving !== true && host.duplicates == null
+  host.startId !== undefined && !host.missed && !isGone(host) && !host.leaving && host.duplicates == null
 
 /**
  * Prefers the host of the previous run. That host needs no hand-over.

@@ -6,7 +6,7 @@ import type { PeerStatus } from '../report/status.ts'
 /** Ignores the outdated report of an offline peer, and a replaced directory, which the next process mounts again. */
 export function listUnusableVolumes(peer: PeerStatus | undefined): Fault[] {
   if (peer === undefined || peer.missed) return []
-  return (peer.faults ?? []).filter(({ kind, fields }) => kind === 'volume' && fields?.['reason'] !== 'replaced')
+  return peer.faults.filter(({ kind, fields }) => kind === 'volume' && fields?.['reason'] !== 'replaced')
 }
 
 /** The command names its hosts, because it would otherwise allow the directory on all of them. */

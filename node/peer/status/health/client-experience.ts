@@ -39,11 +39,11 @@ function failsClients(host: PeerStatus, object: string): boolean {
   return !record.serving || failingShare(host, object) >= OUTAGE_SHARE
 }
 
-const isHalt = ({ halts = [] }: Status, { kind, version }: Concern): boolean =>
+const isHalt = ({ halts }: Status, { kind, version }: Concern): boolean =>
   kind === 'halt' || kind === 'failed' || halts.some((one) => one.version === version)
 
 /** Whether nothing is known to keep a host from serving its clients with the code from before a halted version. */
-function isSpared({ fleetProblems = [] }: Status, host: PeerStatus, object: string, halted: number): boolean {
+function isSpared({ fleetProblems }: Status, host: PeerStatus, object: string, halted: number): boolean {
   const record = host.objects[object]!
   if (host.missed || !record.serving || record.version >= halted) return false
   if (findCase(host, object, record) !== undefined) return false

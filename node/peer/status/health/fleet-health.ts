@@ -37,11 +37,11 @@ export function findCase(
 ): Case | undefined {
   const { peer, health, traffic, conditions, workers } = host
   const { version, crashes, calls, reason } = record
-  const known = healthAt(health?.[object], version)
+  const known = healthAt(health[object], version)
   // Fall back to the annex, because the record has no reason while the object is serving between crashes.
   const why = reason !== '' && !isAboutUpgrade(record) ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  const failures = explainFailures(reason, traffic?.[object])
+  const failures = explainFailures(reason, traffic[object])
   if (isDown(record) && reportsTrouble(record)) return { peer, symptom: 'down', reason: `does not serve${because}` }
   const worker = listWorkers({ workers, objects: { [object]: record } }, object).find(
     ({ fault }) => fault !== undefined
@@ -56,12 +56,12 @@ export function findCase(
     return { peer, symptom: 'down', reason: `does not serve: its server ${fault}` }
   }
   // Earlier releases report call counts only in the record, and only when a guard needs them.
-  const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
+  const { recent = calls?.now, baseline = calls?.before, usual } = traffic[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
     const now = formatFailureRate(recent)
     const before = formatFailureRate(baseline)
     // The upgrade is not when such failures began.
-    const comparison = traffic?.[object]?.hadWorked === true ? '' : `, compared with ${before} before the upgrade`
+    const comparison = traffic[object]?.hadWorked === true ? '' : `, compared with ${before} before the upgrade`
     return { peer, symptom: 'worse', reason: `${now} of its calls fail${comparison}${failures}` }
   }
   if (worker !== undefined)
@@ -77,12 +77,12 @@ export function findCase(
       symptom: 'failing',
       reason: `${formatFailureRate(recent)} of its calls fail, compared with the usual ${formatFailureRate(usual)}${failures}`
     }
-  const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
+  const percent = traffic[object] === undefined ? failing : failingPercent(traffic[object].recent)
   if (percent >= 100 * MANY_FAILED)
     return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
   const page = findFrontPageFault({ ...host, objects: { [object]: record } }, object)
   if (page !== undefined) return { peer, symptom: 'failing', reason: `has started, but ${page}` }
-  return findSlowness(peer, traffic?.[object])
+  return findSlowness(peer, traffic[object])
 }
 
 /** Whether the reason in a record says why a later version waits or has failed, and so explains no fault of the running one. */
@@ -123,7 +123,7 @@ export const healthOfVersion = (
   health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
 
 /** Returns the suspect of a version. If the version has several classes, one that is the suspect decides. */
-export function suspectOf({ health = [] }: Pick<Status, 'health'>, version: number): Suspect {
+export function suspectOf({ health }: Pick<Status, 'health'>, version: number): Suspect {
   const suspects = health.flatMap(({ versions }) => versions.find((one) => one.version === version)?.suspect ?? [])
   return suspects.includes('version') ? 'version' : (suspects[0] ?? 'none')
 }
@@ -171,8 +171,8 @@ function versionHealth(
     unreachable: installed.length - running.length,
     well: running.length - cases.length,
     failed: failed.length,
-    restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
-    failing: meanOf(running.map(({ health }) => (healthAt(health?.[object], version)?.failing ?? 0) / 100)),
+    restarts: running.reduce((sum, { health }) => sum + (healthAt(health[object], version)?.restarts ?? 0), 0),
+    failing: meanOf(running.map(({ health }) => (healthAt(health[object], version)?.failing ?? 0) / 100)),
     unwell: Object.fromEntries(
       [...Map.groupBy(cases, ({ symptom }) => symptom)].map(([symptom, some]) => [symptom, some.length])
     ),
@@ -189,9 +189,9 @@ const listRunning = (peers: readonly PeerStatus[], object: string, version: numb
 
 /** Returns the fraction of an object's recent calls that failed on a peer, or 0 if there were too few calls to tell. */
 export function failingShare({ traffic, health, objects }: PeerStatus, object: string): number {
-  const recent = traffic?.[object]?.recent
+  const recent = traffic[object]?.recent
   if (recent !== undefined) return failingPercent(recent) / 100
-  return (healthAt(health?.[object], objects[object]!.version)?.failing ?? 0) / 100
+  return (healthAt(health[object], objects[object]!.version)?.failing ?? 0) / 100
 }
 
 /** If at least this fraction of an object's calls fail, then its clients see an outage. */

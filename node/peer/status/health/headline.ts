@@ -4,13 +4,11 @@ import { formatCount } from '../../../../src/format.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { formatTime } from '../../../../src/schedule/duration.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'
-import { remedyOf } from '../earlier-releases.ts'
 import { describeAbsences } from '../report/absent-hosts.ts'
 import { byUrgency } from '../report/service-summary.ts'
 import type { Forecast, Headline, Status } from '../report/status.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { isRemoved } from '../rollout/upgrade-end.ts'
-import { unobservedIn } from './unobserved.ts'
 import {
   describeDrainedGroup,
   describeUnreadyGroup,
@@ -23,11 +21,11 @@ export const findUnlisted = ({ forecast }: Status): Forecast | undefined =>
   forecast?.state === 'needs-operator' && forecast.keys.length === 0 ? forecast : undefined
 
 export function headlineOf(status: Status): Headline {
-  const worst = status.concerns?.[0]
+  const worst = status.concerns[0]
   const unlisted = findUnlisted(status)
   if (worst !== undefined) {
-    const { text, cause } = worst.heading ?? worst
-    return { state: worst.grade, text, cause, fix: worst.fix, remedy: remedyOf(worst), leftMs: null }
+    const { text, cause } = worst.heading
+    return { state: worst.grade, text, cause, fix: worst.fix, remedy: worst.remedy, leftMs: null }
   }
   if (unlisted === undefined) return describeProgress(status)
   const { text, cause, remedy } = unlisted
@@ -43,12 +41,12 @@ export function formatForecast({ state, text, until }: Forecast): string {
 
 /** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself, and no service is down. */
 export function verdictOf(status: Status): string {
-  const count = (status.concerns?.length ?? 0) + (findUnlisted(status) === undefined ? 0 : 1)
+  const count = status.concerns.length + (findUnlisted(status) === undefined ? 0 : 1)
   const [unready] = findUnreadyGroups(status)
   const outage = unready && describeUnreadyGroup(status, unready.object, unready.group)
   const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
   if (count > 0) return outage === undefined ? needs : `${needs}, and ${outage}`
-  const calm = unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
+  const calm = status.unobserved.length === 0 ? 'nothing needs you' : 'no problem is known'
   return outage ?? describeDrainedGroup(status) ?? describeUnservedClients(status) ?? calm
 }
 

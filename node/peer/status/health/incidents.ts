@@ -41,12 +41,12 @@ function readWorkers(host: PeerStatus, object: string): HostSigns['crashingWorke
 }
 
 const findHalt = ({ halts }: Status, object: string, version: number): HaltStatus | undefined =>
-  halts?.find((one) => one.object === object && one.version === version)
+  halts.find((one) => one.object === object && one.version === version)
 
 function readSymptom(status: Status, host: PeerStatus, object: string): Symptom | undefined {
   const record = host.objects[object]!
   const symptom = findCase(host, object, record)?.symptom
-  const recent = host.traffic?.[object]?.recent
+  const recent = host.traffic[object]?.recent
   if (symptom === 'worker' && recent !== undefined && mostlyFails(recent)) return 'failing'
   if (symptom !== undefined) return symptom
   // The limits of a guard may be stricter than those of the status.
@@ -65,9 +65,9 @@ function readHosts(status: Status, object: string, isExplained: IsExplained): Ho
         version,
         symptom: readSymptom(status, host, object),
         isExplained: isExplained(host.peer, object),
-        traffic: readTraffic(host.traffic?.[object]),
-        hadWorked: hadWorked(host.traffic?.[object]),
-        mayPass: host.traffic?.[object]?.mayPass === true,
+        traffic: readTraffic(host.traffic[object]),
+        hadWorked: hadWorked(host.traffic[object]),
+        mayPass: host.traffic[object]?.mayPass === true,
         crashingWorker: readWorkers(host, object),
         failsAfterRun: host.oldCodeFailures?.[object]?.version === version || isOldCodeCrashing(status, host, object)
       }
@@ -135,7 +135,7 @@ export function assessHealth(
     const versions = lineage.versions.map((one) => ({ ...one, ...judge(lineage.object, one.version, hosts) }))
     return { ...lineage, versions }
   })
-  const halts = (status.halts ?? []).map((halt) => ({
+  const halts = status.halts.map((halt) => ({
     ...halt,
     blamesVersion: judge(halt.object, halt.version)?.suspect === 'version'
   }))

@@ -39,8 +39,8 @@ export function predictLostMajority(
   change: { failed?: readonly string[]; leaving?: string }
 ): LostMajority | undefined {
   const roster = status.rosters.find((one) => one.group === group)
-  if (roster === undefined || roster.disputed === true || roster.members.length === 1) return undefined
-  const { number, members, excluded = [], lostMajority } = roster
+  if (roster === undefined || roster.disputed || roster.members.length === 1) return undefined
+  const { number, members, excluded, lostMajority } = roster
   if (lostMajority !== undefined && lostMajority.roster < number) return lostMajority
   const lost = [...excluded, ...(change.failed ?? [])]
   const findRecord = (member: string) => status.peers.find(({ peer }) => peer === member)

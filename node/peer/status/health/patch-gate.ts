@@ -34,7 +34,7 @@ export function findFleetObstacle(status: Status): string | undefined {
   const present = listPresent(status)
   const failed = present.find(({ patch }) => patch?.last?.state === 'failed')
   if (failed !== undefined) return `the patch of ${nameOf(failed)} has failed`
-  if (status.joined === false) return 'its peer has not joined the fleet'
+  if (!status.joined) return 'its peer has not joined the fleet'
   if (status.tally.by !== 'records') return 'the fleet is too large for its peer to see the result of every host'
   const unseen = listUnseenMembers(status)
   if (unseen.length > 0) return `nothing is known about ${namesIn(status, unseen)}`
@@ -43,7 +43,7 @@ export function findFleetObstacle(status: Status): string | undefined {
   const lost = present.find((one) => one.missed && !isRebooting(one))
   if (lost !== undefined) return `${nameOf(lost)} cannot be reached, so the result of its last patch is not known`
   const silent = present.find(({ patch }) => patch === undefined)
-  if (silent !== undefined) return `${nameOf(silent)} does not publish its patches, and may run an earlier release`
+  if (silent !== undefined) return `${nameOf(silent)} has not published its patches`
   return isPaused(status) ? 'a pause is in force' : undefined
 }
 

@@ -1,15 +1,11 @@
 /** Lists what the queried peer cannot know about its fleet. A report that finds no problems must mention these gaps. */
 
 import { formatCount, shortPeer } from '../../../../src/format.ts'
-import { advise, option, type Remedy, type RemedyOption, step, upstart, withFix } from '../../../../src/remedy.ts'
+import { advise, type Remedy, upstart, withFix } from '../../../../src/remedy.ts'
 import { hostOf, peerArgument, removePeer } from '../remedies/peer-remedies.ts'
 import { isOffAsAllowed } from '../report/absent-hosts.ts'
-import { isGone, listUnseenMembers, namesIn } from '../report/peer-status.ts'
+import { hasAnnex, isGone, listUnseenMembers, namesIn } from '../report/peer-status.ts'
 import type { PeerStatus, Status, Unobserved } from '../report/status.ts'
-
-const install = (when: string): RemedyOption =>
-  option('repair', when, step('install the newest release of upstart-peer there'))
-const UPDATE = install('to close the gap')
 
 /** Each peer has to be asked separately, so only the first few get a command. */
 const MAX_ASKED = 2
@@ -22,17 +18,6 @@ const askDirectly = (status: Status, ids: readonly string[]): Remedy =>
     return advise('inspect', `ask ${peerArgument(status, id)} directly`, upstart`status --peer ${full}`)
   })
 
-/** Returns the gaps in a status. Earlier releases do not report gaps, so a status from such a release counts as a gap in itself. */
-export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | 'peer'>): Unobserved[] =>
-  unobserved ?? [
-    {
-      kind: 'release',
-      text: "the queried peer runs an earlier release, so it may not report all of the other peers' problems and listeners",
-      ...withFix([...advise('inspect', 'ask another peer'), UPDATE]),
-      peers: [peer]
-    }
-  ]
-
 export const findUnobserved = (status: Status): Unobserved[] => [
   ...incompleteReports(status),
   ...beyondView(status),
@@ -41,21 +26,15 @@ export const findUnobserved = (status: Status): Unobserved[] => [
 
 function incompleteReports(status: Status): Unobserved[] {
   const others = status.peers.filter((one) => !one.self && !isGone(one)).filter((one) => !isOffAsAllowed(one))
-  const partial = others.filter(({ reportsAll }) => reportsAll === undefined)
-  // A name or a release shows that an annex has arrived. Without one, the peer's release is not known.
-  const hasAnnex = ({ name, release }: PeerStatus): boolean => (name ?? release ?? null) !== null
-  const gap = (kind: Unobserved['kind'], some: PeerStatus[], why: string, ...closing: Remedy): Unobserved[] => {
+  const gap = (kind: Unobserved['kind'], some: PeerStatus[], why: string): Unobserved[] => {
     const peers = some.map(({ peer }) => peer)
     const text = `problems and listeners of ${namesIn(status, peers)} ${why}`
-    return peers.length === 0 ? [] : [{ kind, text, ...withFix([...askDirectly(status, peers), ...closing]), peers }]
+    return peers.length === 0 ? [] : [{ kind, text, ...withFix(askDirectly(status, peers)), peers }]
   }
-  const earlier = partial.filter(hasAnnex)
-  const silent = partial.filter((one) => !hasAnnex(one))
+  const silent = others.filter((one) => !hasAnnex(one))
   const overflowing = others.filter(({ reportsAll }) => reportsAll === false)
-  const ifOldest = install('if release 0.1.0 is running there, which may send no reports')
   return [
-    ...gap('release', earlier, 'may be missing, because an earlier release is running there', UPDATE),
-    ...gap('release', silent, 'are missing, because no report has arrived from there', ifOldest),
+    ...gap('release', silent, 'are missing, because no report has arrived from there'),
     ...gap('overflow', overflowing, 'are missing, because there are too many to send')
   ]
 }
@@ -78,7 +57,7 @@ function beyondView({ tally }: Status): Unobserved[] {
 /** Reports peers without a known record. If the fleet is larger than the view, that is normal, and `beyondView` reports it instead. */
 function unseenPeers(status: Status): Unobserved[] {
   const { joined, tally } = status
-  if (joined === false) {
+  if (!joined) {
     const text = 'the queried peer has not joined its fleet yet, so it knows nothing about other peers'
     return [{ kind: 'unseen', text, ...withFix(advise('inspect', 'ask another peer')), peers: [] }]
   }

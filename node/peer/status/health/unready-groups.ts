@@ -35,7 +35,7 @@ function listGroups(status: Pick<Status, 'peers'>): Omit<UnreadyGroup, 'isLastin
 }
 
 const isServer = ({ log }: Pick<Status, 'log'>, object: string): boolean =>
-  log.some(({ servers = [] }) => servers.some((one) => one.object === object))
+  log.some(({ servers }) => servers.some((one) => one.object === object))
 
 const isInStop = ({ turn }: PeerStatus): boolean => turn !== undefined && turn.stage !== 'waiting'
 

@@ -28,7 +28,7 @@ const ORDER: readonly ConcernKind[] = [
   ...(['setting', 'alarm', 'host', 'held', 'aborted', 'approval', 'adoption', 'pause'] as const)
 ]
 
-export type Assessment = Required<Pick<Status, 'health' | 'halts' | 'fleetProblems' | 'concerns'>>
+export type Assessment = Pick<Status, 'health' | 'halts' | 'fleetProblems' | 'concerns'>
 
 /**
  * @param own the problems that the queried peer's own sources report. They are more recent and more detailed than its annex.
@@ -41,7 +41,7 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
       .filter((one) => !one.self && !isGone(one))
       // Nobody can repair a host that is switched off, and it reports its problems again when it returns.
       .filter((one) => !isOffAsAllowed(one))
-      .flatMap(({ peer, faults = [] }) => fromFaults(peer, faults, Date.parse(observed.at)))
+      .flatMap(({ peer, faults }) => fromFaults(peer, faults, Date.parse(observed.at)))
   ]
   const undated = reported.map((one) => ({ since: observed.at, ...one }))
   const causes = undated.filter((one) => adviseOn(one).explainsFailures)
@@ -80,13 +80,13 @@ export function describeAll(
 
 /** Adds a fix to each fault that a peer has published, for the released `faults` in the status. */
 export function withFaultFixes(status: Status): Status {
-  const withFixes = ({ peer, faults = [] }: PeerStatus): PeerStatus['faults'] =>
+  const withFixes = ({ peer, faults }: PeerStatus): PeerStatus['faults'] =>
     faults.map((fault) => ({
       ...fault,
       fix: formatRemedy(remedyForReport({ since: '', ...fromFaults(peer, [fault], 0)[0]! }, status))
     }))
   return {
     ...status,
-    peers: status.peers.map((one) => (one.faults?.length ? { ...one, faults: withFixes(one) } : one))
+    peers: status.peers.map((one) => (one.faults.length ? { ...one, faults: withFixes(one) } : one))
   }
 }

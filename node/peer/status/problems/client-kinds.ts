@@ -19,7 +19,7 @@ const USUAL_LIMIT = 65_536
 
 /** A load balancer rightly avoids a peer whose object is down or failing, and that fault is reported in its own right. */
 function isServing({ objects, traffic }: PeerStatus, object: string): boolean {
-  const recent = traffic?.[object]?.recent
+  const recent = traffic[object]?.recent
   return objects[object]?.serving !== false && (recent === undefined || !mostlyFails(recent))
 }
 

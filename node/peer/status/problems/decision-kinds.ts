@@ -8,7 +8,6 @@ import { commandToLift, endOfPause } from '../../../../src/statements/describe.t
 import { isUnmetNeed } from '../../../../src/wait-kinds.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import { passWithCurrentData } from '../applications/kept-copies.ts'
-import { readFetchedVersion } from '../earlier-releases.ts'
 import {
   hostOf,
   onItsHost,
@@ -46,7 +45,6 @@ interface Wait extends ObjectRecord {
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
-const FETCHING_MS = 120_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
@@ -67,8 +65,8 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
   const roster = rosters.find((one) => one.group === group)
   // That is a problem of its own, which no other roster or version would end.
   if (roster?.lostMajority !== undefined) return false
-  if (roster === undefined || roster.disputed === true) return true
-  if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
+  if (roster === undefined || roster.disputed) return true
+  if (!roster.members.includes(peer) || roster.excluded.includes(peer)) return true
   // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.
   // Its own time includes the turns of the other members, so the time counts from the last change in the group.
   const records = peers
@@ -76,16 +74,6 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
     .flatMap(({ objects }) => Object.values(objects))
   const changedAt = Math.max(...records.map((one) => one.since ?? 0))
   return since !== undefined && Date.parse(at) - changedAt * 1000 >= shortened(ASKING_MS)
-}
-
-/** Whether a peer of an earlier release has long been waiting for a bundle that is not at hand (SPEC B10). */
-function lacksOldCode({ peer, phase, reason, since }: Wait, { peers, log, at }: Known): boolean {
-  const fetched = findLogged({ log }, readFetchedVersion(reason))
-  if (phase !== 'fetching' || since === undefined || fetched === undefined || fetched.available) return false
-  // A peer of this release reports a lost bundle itself. A status from an earlier release does not say which bundles are at hand.
-  const isEarlier = peers.find((one) => one.peer === peer)!.waits === undefined
-  const isObserved = log.some(({ available }) => available)
-  return isEarlier && isObserved && Date.parse(at) - since * 1000 >= shortened(FETCHING_MS)
 }
 
 const isFinishOverdue = (wait: Wait, status: Known): boolean =>
@@ -319,35 +307,6 @@ export const DECISION_KINDS = {
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 
-  'old-code': derivedKind<{ missing: number }>({
-    title: 'a peer of an earlier release waits for code that the other peers have deleted',
-    concern: 'held',
-    find: ({ status }) =>
-      waitsIn(status)
-        .filter((one) => lacksOldCode(one, status))
-        .map(({ peer, object, target, reason }) => ({
-          subject: { peer, object, version: target },
-          severity: 'poor',
-          facts: { missing: readFetchedVersion(reason) },
-          detail: reason
-        })),
-    groupBy: ({ subject, facts }) => `${subject.object} ${facts.missing}`,
-    text: ({ subject, facts }, { status, peers }) =>
-      `${subject.object} cannot upgrade on ${namesIn(status, peers)}, because releases up to 0.4.0 need the bundle of version ${facts.missing}. Neither this peer nor its neighbours have that bundle`,
-    remedy: ({ subject, facts }, { status: { log } }) => {
-      const update = option('repair', null, step('update upstart-peer', upstart`host update`))
-      const send = step('send the upgrade file again', upstart`inject v${facts.missing}.upgrade`)
-      // A release from a service file leaves no upgrade file, and earlier releases could not install it.
-      const hasFiles = !log.some((one) => one.fromServiceFile && one.classes[0]!.object === subject.object)
-      return hasFiles ? [update, option('repair', 'to stay on the earlier release', send)] : [update]
-    },
-    example: {
-      subject: { peer: 'PEER', object: 'Cart', version: 9 },
-      severity: 'poor',
-      facts: { missing: 2 },
-      detail: 'fetches the bundle of version 2: 0 of 12 pieces'
-    }
-  }),
   /** A member of a cluster needs an operator, because a hook fails or does not end, or because a rollback is refused. */
   blocked: derivedKind<{ wait: string; running: number }>({
     title: 'the upgrade of a server is blocked',

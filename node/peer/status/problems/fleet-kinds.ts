@@ -47,7 +47,7 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
 
 /** Finds a problem with an address of the queried peer itself. Unlike that of another peer, such an address ends with its port. */
 const findAddressProblem = ({ problems }: Known): SettingProblem | undefined =>
-  problems?.find(({ grade, value }) => grade === 'bad' && /^\/ip[46]\/[^/]+\/tcp\/\d+$/.test(value))
+  problems.find(({ grade, value }) => grade === 'bad' && /^\/ip[46]\/[^/]+\/tcp\/\d+$/.test(value))
 
 /** If the queried peer reaches none of several peers, or has lost its own address, then it is more likely cut off itself. */
 function isCutOff({ status, peers }: Description<Facts>): boolean {
@@ -98,7 +98,7 @@ const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: st
   derivedKind<{ expires: string }>({
     title: `the ${as}'s ticket expires soon`,
     concern: 'ticket',
-    find: ({ status: { expiring = [] } }) =>
+    find: ({ status: { expiring } }) =>
       expiring
         .filter((one) => one.as === as)
         .map(({ peer, expires }) => ({ subject: { peer }, severity: 'poor', facts: { expires } })),
@@ -240,7 +240,7 @@ export const FLEET_KINDS = {
     concern: 'isolated',
     find: ({ status: { peers, rosters, peer, upMs } }) => {
       const roster = rosters.find((one) => one.group === peers[0]?.group)
-      const others = roster?.members.filter((member) => member !== peer && !roster.excluded?.includes(member)) ?? []
+      const others = roster?.members.filter((member) => member !== peer && !roster.excluded.includes(member)) ?? []
       if (peers.length > 1 || roster === undefined || others.length === 0 || upMs < shortened(JOINING_MS)) return []
       const facts = { group: roster.group, others: others.length }
       return [{ subject: { name: peer }, severity: 'bad', facts, peers: others }]
@@ -301,7 +301,7 @@ export const FLEET_KINDS = {
     title: 'a replaced key may still have a valid ticket',
     concern: 'ticket',
     find: ({ status }) =>
-      (status.root.replaced ?? []).map((holder) => ({
+      status.root.replaced.map((holder) => ({
         subject: { name: holder },
         severity: 'asks',
         facts: { holder }

@@ -89,9 +89,9 @@ export const GROUP_KINDS = {
     title: 'the group has lost its majority',
     concern: 'held',
     find: ({ status }) =>
-      status.rosters.flatMap(({ group, number, members, excluded = [], disputed, lostMajority }) => {
+      status.rosters.flatMap(({ group, number, members, excluded, disputed, lostMajority }) => {
         // An excluded member that has come back lets the next roster take effect, but it grants no permit before that.
-        const short = lostMajority ?? (disputed === true ? undefined : findLostMajority(number, members, excluded))
+        const short = lostMajority ?? (disputed ? undefined : findLostMajority(number, members, excluded))
         if (short === undefined) return []
         const { roster, remaining, needed } = short
         const facts = { group, roster, remaining, needed, isLost: lostMajority !== undefined }
@@ -120,7 +120,7 @@ export const GROUP_KINDS = {
     concern: 'held',
     find: ({ status }) =>
       status.rosters.flatMap(({ group, number, members, disputed }) => {
-        if (disputed === true) return []
+        if (disputed) return []
         return status.peers
           .filter((one) => one.group === group && !members.includes(one.peer))
           .filter(isStuckWithPermit)
@@ -139,9 +139,9 @@ export const GROUP_KINDS = {
     title: 'the peer is running, but is excluded from its group',
     concern: 'held',
     find: ({ status }) =>
-      status.rosters.flatMap(({ group, excluded = [] }) =>
+      status.rosters.flatMap(({ group, excluded }) =>
         status.peers
-          .filter((one) => excluded.includes(one.peer) && one.connected && !one.left && one.leaving !== true)
+          .filter((one) => excluded.includes(one.peer) && one.connected && !one.left && !one.leaving)
           .map(({ peer }) => ({ subject: { peer }, severity: 'poor', facts: { group } }))
       ),
     groupBy: ({ facts }) => facts.group,

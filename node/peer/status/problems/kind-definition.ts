@@ -2,11 +2,11 @@
 
 import { z } from 'zod'
 import type { Remedy } from '../../../../src/remedy.ts'
-import type { ConcernKind, LineageHealth, Status } from '../report/status.ts'
+import type { ConcernKind, Status } from '../report/status.ts'
 import type { Facts, Observation, Problem } from './problem.ts'
 
-/** The part of a status from which problems are derived. */
-export type Known = Omit<Status, 'concerns' | 'headline' | 'fleetProblems'> & { health: LineageHealth[] }
+/** The status from which problems are derived. It has the health, but not yet the problems, the forecast or the headline. */
+export type Known = Status
 
 interface CommonRow<KindFacts> {
   /** A few constant words that follow the name of the subject. */

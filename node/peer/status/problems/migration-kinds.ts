@@ -58,7 +58,7 @@ function remedyForOldCode(status: Known, version: number): Remedy {
   const isUnsound = standingOf(status, version) === 'faulty' || suspectOf(status, version) === 'version'
   if (upgrade === undefined || isUnsound)
     return [replaceVersion(status, version, 'to get code that works on the new schema')]
-  if (upgrade.ordered?.includes('hasten') === true)
+  if (upgrade.ordered.includes('hasten'))
     return [option('wait', null, step('wait for the hastened roll-out', upstart`wait ${version}`))]
   return [
     option(
@@ -100,20 +100,6 @@ function isHeldBefore(host: PeerStatus, object: string, version: number): boolea
   return LONG_WAITS.has(why?.kind) || propertiesOf(why).endedBy === 'operator'
 }
 
-/** A peer of upstart-peer 0.6.0 skips the preceding release and waits for the run. If it is the canary, the others wait for it. */
-function awaitsSkippingHost(
-  { peers }: Pick<Status, 'peers'>,
-  host: PeerStatus,
-  object: string,
-  preceding: number
-): boolean {
-  const awaited = host.objects[object]!.why?.peers ?? []
-  return peers.some(({ peer, dropsDirectives, objects: { [object]: own } }) => {
-    if (dropsDirectives === true || own === undefined || !awaited.includes(peer)) return false
-    return own.version < preceding && preceding < own.target
-  })
-}
-
 /** Whether a host that lacks the preceding release keeps a migration waiting for longer than a roll-out takes. */
 export function staysBehind(
   status: Pick<Status, 'halts' | 'log' | 'peers'>,
@@ -122,7 +108,7 @@ export function staysBehind(
   preceding: number
 ): boolean {
   if (isHalted(status, object, preceding)) return true
-  return isHeldBefore(host, object, preceding) || awaitsSkippingHost(status, host, object, preceding)
+  return isHeldBefore(host, object, preceding)
 }
 
 interface MigrationWait {

@@ -10,7 +10,7 @@ import { adviseOnAwaitedCode } from '../remedies/lost-code.ts'
 import { hostOf, onItsHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
 import { findNewestOf, leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
-import { CLOCK_FIX, isGone } from '../report/peer-status.ts'
+import { CLOCK_FIX } from '../report/peer-status.ts'
 import { reportedKind } from './kind-definition.ts'
 
 /** A peer that has just started may not know yet that another peer forwards requests to it. */
@@ -58,12 +58,7 @@ export const OPERATION_KINDS = {
     title: 'the bundles have nearly used up their quota',
     concern: 'setting',
     text: ({ facts }) => `bundles use ${facts.percent} % of their quota`,
-    remedy: (_, { peers }) => [
-      ...onItsHost('raise the quota with --bundle-quota'),
-      ...(peers.some((one) => !isGone(one) && one.waits === undefined)
-        ? [option('repair', 'to let the peers delete old code', step('update all peers', upstart`host update`))]
-        : [])
-    ],
+    remedy: () => onItsHost('raise the quota with --bundle-quota'),
     example: { subject: {}, severity: 'poor', facts: { percent: 95 } }
   }),
   'lost-bundle': reportedKind({

@@ -60,8 +60,8 @@ export interface Wording {
   cause: string | null
   /** What to do, with the command. */
   fix: string
-  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
-  remedy?: Remedy
+  /** The options from which `fix` is rendered. */
+  remedy: Remedy
   /** Whether client requests fail or are slow as a result. */
   affectsClients: boolean
 }

@@ -1,8 +1,7 @@
 /** Converts between problems and the released shape of settings that do not work, as in the status and in `problems.json` (SPEC J9). */
 
-import { withFix } from '../../../../src/remedy.ts'
+import { advise, withFix } from '../../../../src/remedy.ts'
 import type { SettingProblem } from '../../config/setting-problems.ts'
-import { remedyOf } from '../earlier-releases.ts'
 import type { Problem } from './problem.ts'
 import { truncateText } from './published-faults.ts'
 
@@ -21,7 +20,7 @@ export function fromSetting({ source, value, grade, cause, fix, remedy, since, f
     facts,
     quote,
     detail: cause,
-    advice: remedyOf({ fix, remedy }),
+    advice: remedy ?? advise('repair', fix),
     setting: { source, value }
   }
 }

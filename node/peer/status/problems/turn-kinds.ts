@@ -125,7 +125,7 @@ export const TURN_KINDS = {
     concern: 'held',
     find: ({ status }) =>
       listConditions(status).flatMap(({ host, object, record, condition }) => {
-        const { peer, turn, faults = [] } = host
+        const { peer, turn, faults } = host
         const isUpgrading = record.phase === 'warming' && record.why !== undefined
         const isDraining = isUpgrading || turn?.stage === 'handing over'
         const isCovered =

@@ -9,7 +9,6 @@ import { crashesOf } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
 import { belongsToApplication, readKind } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
-import { readTimeoutSetting } from '../earlier-releases.ts'
 import { explainAbandoned } from '../health/abandoned-requests.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
 import { findRunAfter } from '../health/incidents.ts'
@@ -67,17 +66,15 @@ const byVersion = (problem: Pick<Problem, 'subject'>): string => `${problem.subj
 const groundOf = ({ health }: Known, { object, version }: OfVersion): Ground | undefined =>
   healthOfVersion(health, object, version)?.ground
 
-function withTimeoutAdvice(
-  remedy: Remedy,
-  { subject, detail }: Pick<Problem, 'subject' | 'detail'>,
-  { peers }: Known
-): Remedy {
+function withTimeoutAdvice(remedy: Remedy, { subject }: Pick<Problem, 'subject'>, { peers }: Known): Remedy {
   const host = peers.find(({ peer }) => peer === subject.peer)
-  const published = host?.probeTimeouts?.[subject.object!] === true ? 'timeouts.ready' : undefined
-  const setting = host?.waits === undefined ? readTimeoutSetting(detail) : published
-  if (setting === undefined) return remedy
+  if (host?.probeTimeouts?.[subject.object!] !== true) return remedy
   return [
-    option('repair', 'if the hook needs more time', step(`ship a version with a higher "${setting}" in its recipe`)),
+    option(
+      'repair',
+      'if the hook needs more time',
+      step('ship a version with a higher "timeouts.ready" in its recipe')
+    ),
     ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })
   ]
 }
@@ -145,7 +142,7 @@ function listCrashingFirst(status: Known): ReturnType<typeof listVersions> {
   return listVersions(status).sort((a, b) => Number(isCrashing(b)) - Number(isCrashing(a)))
 }
 
-const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
+const haltOf = ({ halts }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
 /** The failures of a broken route may raise the error rate too, but the halt says more about them. */
@@ -402,7 +399,7 @@ function isDownForLong(status: Known, record: PeerStatus['objects'][string]): bo
   const upgrade = findLogged(status, record.target)
   if (upgrade === undefined || upgrade.aborted) return false
   if (!isLongMigration(record, upgrade.version, Date.parse(status.at))) return false
-  if (readKind(status.log, upgrade) === undefined) return false
+  if (readKind(upgrade) === undefined) return false
   // A first start may well be slow if the version works elsewhere.
   const { object } = upgrade.classes[0]!
   return (

@@ -26,7 +26,7 @@ function adviseOnRelease(status: Known, upgrade: LoggedUpgrade): Remedy {
 }
 
 function offerReplacement(status: Known, upgrade: LoggedUpgrade): Remedy {
-  if (status.log.at(-1) !== upgrade || upgrade.migrates?.length !== 0) return []
+  if (status.log.at(-1) !== upgrade || upgrade.migrates.length !== 0) return []
   const generate = step('generate a replacement', upstart`init --running`)
   const when = 'if its sources are lost too, and it has no adapter for old clients'
   return [option('replace', when, generate, stepToDeploy(status, upgrade, 'complete it and deploy it'))]
@@ -36,7 +36,7 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
   const inject = option('repair', null, step('send its upgrade file again', upstart`inject v${version}.upgrade`))
   const upgrade = status.log.find((one) => one.version === version)
   if (upgrade === undefined) return [inject, START_HOLDER]
-  if (readKind(status.log, upgrade) !== undefined) return [...adviseOnRelease(status, upgrade), START_HOLDER]
+  if (readKind(upgrade) !== undefined) return [...adviseOnRelease(status, upgrade), START_HOLDER]
   const earlier = { log: status.log.filter((one) => one.version < version) }
   // Only its bundle tells whether a first version comes from a service file.
   if (upgrade.classes.every(({ object }) => findNewestOf(earlier, object) === undefined))
@@ -65,7 +65,7 @@ export function adviseOnAwaitedCode(status: Known & Partial<Pick<Status, 'pauses
 
 /** The rollback of a version is a part of its bundle. */
 export function adviseOnLostRollback(status: Known, upgrade: LoggedUpgrade): Remedy {
-  if (readKind(status.log, upgrade) === undefined) return adviseOnLostCode(status, upgrade.version)
+  if (readKind(upgrade) === undefined) return adviseOnLostCode(status, upgrade.version)
   const text = 'check out the last good commit and deploy it, which supersedes the version and reverses no migration'
   return [option('roll-back', null, stepToDeploy(status, upgrade, text)), START_HOLDER]
 }

@@ -5,7 +5,6 @@ import { advise, distinctOptions, option, type Remedy, step, upstart } from '../
 import { commandToLift, isHold } from '../../../../src/statements/describe.ts'
 import type { FindingRank, RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../../../src/wait-kinds.ts'
-import { remedyOf } from '../earlier-releases.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
 import { findLogged } from '../report/logged-versions.ts'
 import { isPlacedElsewhere, nameIn } from '../report/peer-status.ts'
@@ -176,14 +175,14 @@ export function remediesOf(
     kind === 'unreachable'
       ? unreachable === undefined && involved.includes(subject.peer!)
       : peers.includes(peer) && (subject.object ?? object) === object
-  const problems = (status.fleetProblems ?? []).filter((one) => isFaultAhead(one) || isOwn(one))
+  const problems = status.fleetProblems.filter((one) => isFaultAhead(one) || isOwn(one))
   const remedy = (unreachable ?? [])
     .filter((one) => involved.includes(one.peer))
     .flatMap((one) => {
       const when = `since ${one.peer === peer ? 'it' : nameIn(status, one.peer)} ${one.text}`
       return one.remedy.map((each, at) => (at === 0 ? { ...each, when } : each))
     })
-  remedy.push(...problems.flatMap(remedyOf))
+  remedy.push(...problems.flatMap((one) => one.remedy))
   // A migration has no time limit, because the state may be large.
   const isMigrating = phase === 'transforming' && !missed
   if (isMigrating && !mayStay(status, target))

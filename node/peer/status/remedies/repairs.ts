@@ -18,7 +18,7 @@ export function forceMember(status: Pick<Status, 'peers'>, object: string, peer:
   return option('force', when, step('repair only that member without a permit', command))
 }
 
-/** In a status, a server that has failed is `unready`, although its annex does not say so to the peers of release 0.4.0. */
+/** In a status, a server that has failed is `unready`, although its annex says so only in `unreadiness`. */
 export function readConditions({
   conditions,
   unreadiness,
@@ -38,13 +38,6 @@ export const hasFailed = (peer: PeerStatus, object: string): boolean => readUnre
 export const runsServer = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
   log.find(({ version }) => version === objects[object]?.version)?.servers?.some((one) => one.object === object) ===
   true
-
-/** Whether a member would stop a server that may still be serving, because its release takes no permit for an unready server. */
-export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): boolean =>
-  peer.repairsInTurn !== true &&
-  peer.group !== null &&
-  runsServer(status, peer, object) &&
-  !peer.objects[object]!.serving
 
 export function awaitsReplacement({ log }: Fleet, { objects }: PeerStatus, object: string): boolean {
   const target = log.find(({ version }) => version === objects[object]?.target)
@@ -109,16 +102,12 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
     for (const [name, record] of Object.entries(other.objects)) {
       const condition = conditionOf(status, other, name)
       if (isSwitching(record)) continue
-      if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
-        return `${nameOf(other)} is not ready, and runs an earlier release`
       // The other member's own repair comes first, unless each of the two is in the other's way.
       const holdsItUp = record.serving || (hasFailed(member, object) && !hasFailed(other, name))
       const isInItsWay = own === 'stalled' || (condition === 'stalled' && holdsItUp)
       if (!isInItsWay && awaitsRepair(status, other, name)) continue
       const keepsPermit = other.holdsPermit === true && condition === 'stalled' && !awaitsRepair(status, other, name)
-      // A member of release 0.4.0 cannot stop next to one that says that it has failed.
-      const isKnown = member.unreadiness !== undefined || other.unreadiness === undefined
-      const mayRepair = mayRepairNextTo(isKnown && hasFailed(member, object), readUnreadiness(other, name))
+      const mayRepair = mayRepairNextTo(hasFailed(member, object), readUnreadiness(other, name))
       if (!isServing && !keepsPermit && mayRepair) continue
       if (condition === 'stalled') return `${nameOf(other)} has not recovered`
       if (condition === 'stopped') return `${name} of ${nameOf(other)} has no process`

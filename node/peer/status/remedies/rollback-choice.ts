@@ -49,7 +49,7 @@ function readVersions(status: Observed, object: string, facts: BundleFacts): Rol
   const isAtHand = (one: LoggedUpgrade): boolean => one.available === true
   const { hasData = false, hasCode = isAtHand } = facts
   return own.map((upgrade, at): RollbackVersion => {
-    const { version, release, smokeTest, api = 0, ordered = [] } = upgrade
+    const { version, release, smokeTest, api = 0, ordered } = upgrade
     const evidence = service.versions[at]!
     const judged = upgrade.standing ?? judgeVersion(service, evidence).standing
     // The peers remember only the last few releases that were cleared.

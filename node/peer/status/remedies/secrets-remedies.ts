@@ -10,7 +10,7 @@ type Known = Pick<Status, 'log' | 'peers'>
 /** Returns the file that `upstart secrets` writes for a version. That command needs a service file. */
 export function findSecretsFile(status: Known, version: number): string | undefined {
   const upgrade = findLogged(status, version)
-  return upgrade && readKind(status.log, upgrade) && upgrade.secretsFile
+  return upgrade && readKind(upgrade) && upgrade.secretsFile
 }
 
 /** The command names its hosts, so that an outdated file of the operator cannot reach the hosts that work. */

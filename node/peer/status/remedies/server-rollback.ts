@@ -26,8 +26,8 @@ export function isFinishing({ log, peers }: Known, peer: string | undefined, obj
 
 /** Whether a version of a server still needs `upstart finish` (SPEC X9). The first version needs none, nor does a replaced one. */
 export const needsFinish = ({ log }: Pick<Status, 'log'>, upgrade: LoggedUpgrade, object: string): boolean =>
-  upgrade.servers?.some((one) => one.object === object && one.finish) === true &&
-  upgrade.ordered?.includes('finish') !== true &&
+  upgrade.servers.some((one) => one.object === object && one.finish) &&
+  !upgrade.ordered.includes('finish') &&
   log.some(({ version, classes }) => version < upgrade.version && classes.some((one) => one.object === object)) &&
   findSuccessor({ log }, upgrade.hash) === undefined
 
@@ -36,11 +36,11 @@ const listUndone = ({ log }: Known, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
   log.filter(({ hash }) => hash === upgrade.hash || upgrade.replaces.includes(hash))
 
 /** Whether a version is the rollback of a server. */
-const isDowngrade = ({ servers = [] }: LoggedUpgrade): boolean => servers.some((one) => one.downgradeTo !== null)
+const isDowngrade = ({ servers }: LoggedUpgrade): boolean => servers.some((one) => one.downgradeTo !== null)
 
 /** For each server that can be rolled back only while its cluster runs mixed versions, returns the groups that have fully upgraded. */
 function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
-  return listUndone(status, upgrade).flatMap(({ version, servers = [] }) =>
+  return listUndone(status, upgrade).flatMap(({ version, servers }) =>
     servers
       .filter(({ undo, downgradeTo }) => undo === 'while-mixed' && downgradeTo === null)
       .map(({ object }) => {
@@ -111,10 +111,10 @@ export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | 
         : `it ${failed! >= (upgrade.corrects ?? upgrade.version) ? 'corrects' : 'supersedes'} version ${failed}, whose rehearsal`
     return `${rehearsal} showed that the previous code of ${irreversible} does not work on the migrated data`
   }
-  const never = upgrade.servers?.find(({ undo }) => undo === 'never')
+  const never = upgrade.servers.find(({ undo }) => undo === 'never')
   if (never !== undefined)
     return `the author of version ${upgrade.version} has ruled out a downgrade of ${never.object} (undo: 'never')`
-  const finished = listUndone(status, upgrade).find(({ ordered }) => ordered?.includes('finish'))
+  const finished = listUndone(status, upgrade).find(({ ordered }) => ordered.includes('finish'))
   if (finished !== undefined)
     return `"upstart finish ${finished.version}" was run, so the previous version may no longer be able to open the data`
   const complete = findCompleteGroups(status, upgrade).find(({ isAll }) => isAll)

@@ -16,13 +16,7 @@ import {
 } from '../../../../src/remedy.ts'
 import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
 import { keepsItsTurn } from '../../../../src/upgrade/standing/standing.ts'
-import {
-  findOtherCanary,
-  listFailedCanaries,
-  listServiceHosts,
-  listStranded,
-  listUnaware
-} from '../applications/host-risks.ts'
+import { findOtherCanary, listFailedCanaries, listStranded } from '../applications/host-risks.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
@@ -58,11 +52,11 @@ export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
     (one) => (one.phase === 'idle' || one.phase === 'returning') && findFailure(one, upgrade.version) !== undefined
   )
 
-const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
+const hasHalt = ({ halts }: Known, upgrade: LoggedUpgrade): boolean =>
   halts.some(({ version }) => version === upgrade.version)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
-export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
+export function isRefusedRollback(status: Known, { servers, replaces, version }: LoggedUpgrade): boolean {
   const undone = status.log.findLast(({ hash }) => replaces.includes(hash))
   const objects = servers.filter(({ downgradeTo }) => downgradeTo !== null).map(({ object }) => object)
   if (undone === undefined || objects.length === 0) return false
@@ -86,8 +80,8 @@ function isGroupCrashing(status: Known, object: string, version: number): boolea
  * and a server leaves a version that it cannot get ready or finished only for a replacement.
  */
 export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean {
-  const { version, aborted, servers = [] } = upgrade
-  const isClusterUnready = (status.health ?? []).some(
+  const { version, aborted, servers } = upgrade
+  const isClusterUnready = status.health.some(
     ({ object, versions }) =>
       servers.some((one) => one.object === object) &&
       versions.some((one) => one.version === version && one.run > one.well)
@@ -187,8 +181,8 @@ export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedU
   const next = { classes: [{ object }], application: upgrade.application && ('release' as const) }
   const aborted = findOpenAbort(status, next)?.version ?? Number.POSITIVE_INFINITY
   return (
-    readKind(status.log, upgrade) !== undefined &&
-    readKind(status.log, findNewestOf(status, object)!) !== undefined &&
+    readKind(upgrade) !== undefined &&
+    readKind(findNewestOf(status, object)!) !== undefined &&
     status.log.every(({ version, classes }) => version < aborted || classes.every((one) => one.object === object))
   )
 }
@@ -305,7 +299,7 @@ export function correctObstructing(status: Known, upgrade: LoggedUpgrade | undef
 
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
   if (isCorrectedByDeploy(status, upgrade)) return listStepsToCorrect(status, upgrade)
-  const { version, classes, servers = [] } = upgrade
+  const { version, classes, servers } = upgrade
   const deploy = stepToDeploy(status, upgrade)
   // A server is spared the downgrade, since it has no canaries and its replacement inherits the rollback.
   if (servers.length === 0 && isRepeatable(status, upgrade))
@@ -395,9 +389,7 @@ function listStepsToDeploy(
   const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
   const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
   const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
-  const isUpdated = listUnaware(listServiceHosts(status, object)).length === 0
-  const update = isUpdated ? [] : [step('update the peers', upstart`host update`)]
-  return [...prepare(aborted), ...update, deploy]
+  return [...prepare(aborted), deploy]
 }
 
 /** Returns the option that signs a waiting release again, if its run waits for hosts that cannot install the preceding release. */
@@ -538,7 +530,7 @@ export function leaveVersion(status: Known, version: number, when: string | null
   if (isRelease)
     return [replaceVersion(status, version, when), ...offerRelief(status, faulty), ...offerOtherCanary(status, version)]
   // The rollback of a version that no peer has installed would only be a detour.
-  const isDirect = (faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty)
+  const isDirect = faulty.servers.length === 0 && isWithdrawable(status, faulty)
   if (isDirect && standingOf(status, version) === 'faulty') return [replaceVersion(status, version, when)]
   const instead = replaceVersion(status, version, 'to ship a correction')
   if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]

@@ -23,7 +23,13 @@ export interface ConcernsReport extends Pick<Status, 'peer' | 'concerns' | 'flee
 
 /** Returns the report, or undefined if the currently running daemon has not written one. */
 export async function readConcerns(data: string): Promise<ConcernsReport | undefined> {
-  const report = await readReport<ConcernsReport>(join(data, CONCERNS_FILE), { peer: '', objects: {} })
+  const report = await readReport<ConcernsReport>(join(data, CONCERNS_FILE), {
+    peer: '',
+    objects: {},
+    concerns: [],
+    fleetProblems: [],
+    unobserved: []
+  })
   return report?.isCurrent === true ? report : undefined
 }
 

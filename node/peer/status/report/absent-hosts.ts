@@ -12,7 +12,7 @@ import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 const LASTING_FAULTS: ReadonlySet<string> = new Set(['flapping', 'patch-failed', 'exited'])
 
 /** Whether a host has left something behind that an operator has to know about, however briefly the host is offline. */
-function hasLeftTrouble({ halts = [] }: Status, { peer, faults = [], holdsPermit }: PeerStatus): boolean {
+function hasLeftTrouble({ halts }: Status, { peer, faults, holdsPermit }: PeerStatus): boolean {
   if (holdsPermit === true) return true
   return halts.some(({ peers }) => peers.includes(peer)) || faults.some(({ kind }) => LASTING_FAULTS.has(kind))
 }

@@ -7,7 +7,7 @@ import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 /** Lists the peers other than the queried one that are running, and that will stay in the fleet. Neighbours come first. */
 export const listOtherReachable = ({ peers }: Pick<Status, 'peers'>): PeerStatus[] =>
   peers
-    .filter((one) => !one.self && !one.missed && !isGone(one) && one.leaving !== true)
+    .filter((one) => !one.self && !one.missed && !isGone(one) && !one.leaving)
     .sort((a, b) => Number(b.connected) - Number(a.connected))
 
 /** Lists the other reachable peers whose records show that they have the whole bundle. A peer that only stores it is not listed. */

@@ -9,7 +9,6 @@ import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { awaitsOperator, type ReasonFacts } from '../../../../src/schedule/verdict.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
-import { lastingReason, readEarlierWait } from '../earlier-releases.ts'
 import type { Problem } from '../problems/problem.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
@@ -17,21 +16,7 @@ import type { HaltStatus } from './traffic-status.ts'
 export { isPlacedElsewhere }
 
 /** Returns true if a peer is not expected to return. Either the peer has left, or it is disconnected and was excluded or told to leave. */
-export const isGone = ({
-  left,
-  excluded,
-  gone,
-  connected
-}: Pick<PeerStatus, 'left' | 'excluded' | 'gone' | 'connected'>): boolean =>
-  // Earlier releases do not report `gone`.
-  gone ?? (left || (excluded && !connected))
-
-/**
- * Whether a peer is known to run release 0.5.0 or an earlier one. There an abort stops all later versions, and a member counts as
- * down for every service that it has not installed.
- */
-export const hasCoupledServices = ({ release }: Pick<PeerStatus, 'release'>): boolean =>
-  /^0\.[1-5]\./.test(release ?? '')
+export const isGone = ({ gone }: Pick<PeerStatus, 'gone'>): boolean => gone
 
 /** Whether a peer is known to run a release of upstart-peer, or a later one. */
 export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
@@ -40,14 +25,14 @@ export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
   return major === neededMajor ? minor >= neededMinor : major > neededMajor
 }
 
+/** Whether the annex of a peer has arrived. Until then, the status has only the facts in the peer's record. */
+export const hasAnnex = ({ release }: Pick<PeerStatus, 'release'>): boolean => release !== null
+
 /** What an object is waiting for. The kind is an empty string if it names no wait. */
 export interface ObjectWait extends ReasonFacts {
   kind: string
   peers: readonly string[]
 }
-
-export const waitsIn = ({ publishesWaits, waits = {} }: AnnexFields): Pick<PeerStatus, 'waits'> =>
-  publishesWaits === true ? { waits } : {}
 
 /** A `finish` hook may run for a day, and may respond "not yet" forever. After this long, the operator is told. */
 const FINISHING_MS = 30 * 60_000
@@ -66,7 +51,7 @@ const inMilliseconds = ({ until, deadline, peers: _, awaits: __, ...flags }: Rep
 
 /** Returns what the next upgrade of a server is waiting for, if its record states a fault instead. */
 export function findHiddenWait({ objects, waits }: PeerStatus, object: string): ObjectWait | undefined {
-  const facts = objects[object]?.why === undefined ? waits?.[object] : undefined
+  const facts = objects[object]?.why === undefined ? waits[object] : undefined
   return facts?.peers && { ...inMilliseconds(facts), kind: facts.kind, peers: facts.peers }
 }
 
@@ -74,9 +59,9 @@ export function findHiddenWait({ objects, waits }: PeerStatus, object: string): 
 export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>, object: string): ObjectWait {
   const record = objects[object]
   const { kind = '', peers = [] } = record?.why ?? {}
-  const facts = waits?.[object]
+  const facts = waits[object]
   const published = facts?.kind === kind && facts.peers === undefined ? inMilliseconds(facts) : {}
-  const wait = { kind, peers, ...(waits === undefined && record !== undefined ? readEarlierWait(record) : published) }
+  const wait = { kind, peers, ...published }
   // To an operator, an approval is the same wait wherever the schedule asks for it.
   if (wait.needsApproval === true) wait.kind = 'manual'
   wait.deadline ??= record && findFinishDeadline(record)
@@ -102,7 +87,7 @@ export const isEchoOfOutage = (kind: string, setting: unknown, unreachable: read
 /** Returns the roster members of which the queried peer has no record. */
 export function listUnseenMembers({ peers, rosters }: Pick<Status, 'peers' | 'rosters'>): string[] {
   const known = new Set(peers.map(({ peer }) => peer))
-  return rosters.flatMap(({ members, excluded = [] }) =>
+  return rosters.flatMap(({ members, excluded }) =>
     members.filter((member) => !known.has(member) && !excluded.includes(member))
   )
 }
@@ -151,7 +136,7 @@ export function findKills({ peers, log }: Pick<Status, 'peers' | 'log'>): Kill[]
 
 /** Returns whether a guard or a killed server keeps the peers from starting their upgrade to a version. */
 export function isHalted(status: Pick<Status, 'halts' | 'peers' | 'log'>, object: string, version: number): boolean {
-  if (status.halts?.some((one) => one.object === object && one.version === version) === true) return true
+  if (status.halts.some((one) => one.object === object && one.version === version)) return true
   // A kill does not stop a version that replaces another version.
   if (status.log.find((one) => one.version === version)?.replaces.length !== 0) return false
   return findKills(status).some((one) => one.object === object && one.version <= version)
@@ -189,12 +174,6 @@ export const isMisplacedOn = ({ misplaced }: Pick<PeerStatus, 'misplaced'>, obje
 export const runsInPlace = ({ peers }: Pick<Status, 'peers'>, object: string): boolean =>
   peers.some((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0 && !isMisplacedOn(one, object))
 
-/** Returns a service because of which a peer of an earlier release counts a member as down, although that member does not host it. */
-export function findMiscountedService(peer: PeerStatus, member: PeerStatus): string | undefined {
-  if (!hasCoupledServices(peer)) return undefined
-  return Object.keys(member.objects).find((object) => !hostsService(member, object))
-}
-
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
@@ -204,9 +183,9 @@ export const isAcceptable = (halt: HaltStatus | undefined): boolean => halt?.cau
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock (chrony, systemd-timesyncd)'
 
-/** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include the remaining time. */
+/** Appends the remaining time to each future timestamp in a reason. */
 const withTimeLeft = (reason: string, now: number): string =>
-  reason.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?!, in )/g, (moment) => {
+  reason.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (moment) => {
     const leftMs = Date.parse(moment) - now
     return leftMs > 0 ? `${moment} (in ${formatDuration(leftMs)})` : moment
   })
@@ -223,7 +202,7 @@ export function readableObjects(objects: VersionVector, now = Date.now()): Recor
         object,
         {
           ...(crashesOf(record) === undefined ? shown : record),
-          reason: withTimeLeft(lastingReason(reason.replace(`: ${prefix}`, ': ')), now),
+          reason: withTimeLeft(reason.replace(`: ${prefix}`, ': '), now),
           failed: failed.map((one) => ({ ...one, reason: plain(one.reason) }))
         }
       ]
@@ -252,7 +231,7 @@ export function describeWorker({ state, restarts, awaitsEarlier, exitsAtOnce }: 
   return restarts === undefined ? text : `${text}, ${formatCount(restarts, 'restart')}`
 }
 
-type Named = Pick<PeerStatus, 'peer' | 'name'>
+type Named = Pick<PeerStatus, 'peer'> & Partial<Pick<PeerStatus, 'name'>>
 
 /** Formats a peer as 'web-1 …rQQozyQt', or as the short id if it has no name. The id is always shown, since names are not unique. */
 export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}${shortPeer(peer)}`

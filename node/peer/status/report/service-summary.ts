@@ -26,7 +26,7 @@ export function byUrgency(objects: readonly ObjectTally[], concerns: readonly Co
 }
 
 /** The oldest version comes first, so that a roll-out reads from left to right. */
-export const trafficOf = ({ traffic = [] }: Pick<Status, 'traffic'>, object: string): VersionTraffic[] =>
+export const trafficOf = ({ traffic }: Pick<Status, 'traffic'>, object: string): VersionTraffic[] =>
   traffic.filter((one) => one.object === object).sort((a, b) => a.version - b.version)
 
 export interface TrafficTexts {

@@ -69,15 +69,15 @@ const showsFault = ({ state, hasBadRequests = false }: HostEvidence): boolean =>
 /** A peer that reports a standing has stored more than its status shows, so the records then add only the passing of time. */
 function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): Faults {
   const { version, standing, fault } = upgrade
-  const health = status.health?.find((one) => one.object === object)?.versions.find((one) => one.version === version)
+  const health = status.health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
   const observed = listHosts(status, object).map((host) => ({
     peer: host.peer,
     isReachable: !host.missed,
     record: host.objects[object]!,
     state: readState(host, object, version, health),
-    traffic: host.traffic?.[object]?.version === version ? host.traffic[object] : undefined
+    traffic: host.traffic[object]?.version === version ? host.traffic[object] : undefined
   }))
-  const judged = { version, isOfApplication: readKind(status.log, upgrade) !== undefined }
+  const judged = { version, isOfApplication: readKind(upgrade) !== undefined }
   const hosts = observed.flatMap((host) => readHostEvidence(host, judged, Date.parse(status.at)) ?? [])
   if (standing !== undefined) {
     const migrating = hosts.filter(({ state }) => state === 'migrating')
@@ -89,7 +89,7 @@ function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): F
       reportedFault: fault
     }
   }
-  const isHalted = status.halts?.some((one) => one.object === object && one.version === version) === true
+  const isHalted = status.halts.some((one) => one.object === object && one.version === version)
   const hasServedMany = observed.some(({ traffic }) => (traffic?.served ?? 0) >= STEADY_REQUESTS)
   return {
     hosts,
@@ -136,7 +136,7 @@ export function readServiceEvidence(status: Observed, object: string): ServiceEv
   const takenBack = listTakenBack(own)
   const lastOfClass = own.findLastIndex(({ application }) => application === undefined)
   const versions = own.map((upgrade, at): VersionEvidence => {
-    const { version, application, release, standing, ordered = [] } = upgrade
+    const { version, application, release, standing, ordered } = upgrade
     const isFirst = at === 0 && upgrade.corrects === undefined
     return {
       version,

@@ -43,23 +43,21 @@ import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
 import { describeOutdated, describeRelease, describeStanding } from '../applications/release-status.ts'
 import { describeSmokeTest } from '../applications/smoke-status.ts'
-import { headlineOf } from '../health/headline.ts'
-import { findUnobserved } from '../health/unobserved.ts'
-import { assess, withFaultFixes } from '../problems/assessment.ts'
+import { withFaultFixes } from '../problems/assessment.ts'
 import type { Onsets, Problem } from '../problems/problem.ts'
 import { toSettings } from '../problems/setting-problems.ts'
 import { readConditions } from '../remedies/repairs.ts'
 import { forbidRollback } from '../remedies/server-rollback.ts'
-import { forecastFields } from '../rollout/forecast.ts'
 import { rolloutSteps } from '../rollout/rollout-steps.ts'
 import { schedulesOf } from '../rollout/version-obstacles.ts'
 import { abridgeChain } from './abridged-log.ts'
 import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
+import { NO_CONCLUSIONS, withConclusions } from './conclusions.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
 import { withStuckMigrations } from './logged-standing.ts'
-import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn, workersIn } from './peer-status.ts'
+import { isHalted, isStayingReady, namer, readableObjects, waitOf, workersIn } from './peer-status.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { listDirectives, withoutRemoved } from './removed-services.ts'
 import { listRosters } from './roster-status.ts'
@@ -79,20 +77,8 @@ import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
 import { PAGE_VERSIONS } from './whole-log.ts'
 
 export interface StatusInit
-  extends Pick<
-    Status,
-    | 'tally'
-    | 'release'
-    | 'http'
-    | 'proxies'
-    | 'bundles'
-    | 'upMs'
-    | 'calls'
-    | 'answered'
-    | 'guests'
-    | 'operators'
-    | 'expiring'
-  > {
+  extends Pick<Status, 'tally' | 'release' | 'http' | 'bundles' | 'upMs' | 'calls' | 'answered' | 'guests'>,
+    Partial<Pick<Status, 'proxies' | 'operators' | 'expiring' | 'separateData' | 'omittedAddresses'>> {
   peer: PeerQueries
   /** The wall-clock time that the peer uses for its decisions, as Unix time in milliseconds. */
   now: number
@@ -123,10 +109,7 @@ export interface StatusInit
 export function statusOf(init: StatusInit, request: StatusRequest = {}): Status {
   const logged = withLog(withoutRemoved(plainStatus(init), init.peer), init, request)
   const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(withStuckMigrations(logged)))))
-  const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
-  const complete = { ...assessed, ...forecastFields(assessed) }
-  const rollouts = rolloutSteps(init.peer, status)
-  return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
+  return withConclusions({ ...status, rollouts: rolloutSteps(init.peer, status) }, init.problems, init.onsets)
 }
 
 /** This many versions take about a millisecond. */
@@ -200,8 +183,8 @@ export function withReadableReasons(status: Status): Status {
   return {
     ...status,
     objects: self === undefined ? status.objects : inObjects(self, status.objects),
-    canaries: (status.canaries ?? []).map((one) => ({ ...one, text: named(one.text) })),
-    halts: (status.halts ?? []).map((one) => ({ ...one, text: named(one.text) })),
+    canaries: status.canaries.map((one) => ({ ...one, text: named(one.text) })),
+    halts: status.halts.map((one) => ({ ...one, text: named(one.text) })),
     peers: status.peers.map((one) => ({
       ...one,
       objects: inObjects(one, one.objects),
@@ -231,6 +214,7 @@ function plainStatus(init: StatusInit): Status {
     }
   }
   return {
+    ...NO_CONCLUSIONS,
     fleet: log.fleet,
     peer: peer.id,
     name: peer.annexOf(peer.id).name ?? null,
@@ -238,6 +222,7 @@ function plainStatus(init: StatusInit): Status {
     at: new Date(init.now).toISOString(),
     upMs: Math.round(init.upMs),
     addresses: [...peer.addresses],
+    omittedAddresses: init.omittedAddresses ?? [],
     http: init.http,
     proxies: init.proxies ?? [],
     head: log.head,
@@ -254,7 +239,7 @@ function plainStatus(init: StatusInit): Status {
     objects,
     ticket: ticketOf(peer),
     operators: init.operators ?? [],
-    ...(init.expiring === undefined ? {} : { expiring: init.expiring }),
+    expiring: init.expiring ?? [],
     leaving: peer.leaving ?? null,
     neighbours: [...peer.neighbours.all()],
     joined: init.joined,
@@ -270,6 +255,7 @@ function plainStatus(init: StatusInit): Status {
       p99Ms: quantileMs(one.durations, 0.99)
     })),
     guests: init.guests,
+    separateData: init.separateData ?? [],
     sandbox: init.sandbox.bwrap === null ? 'none' : 'bwrap',
     unconfined: init.sandbox.bwrap === null ? { reason: init.sandbox.reason, fix: init.sandbox.fix } : null,
     problems: toSettings(init.problems),
@@ -505,8 +491,8 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     unreached: failed === undefined ? null : { cause: failed.cause, text: failed.text },
     head,
     objects: self ? { ...own } : readableObjects(objects),
-    ...waitsIn(annex),
-    ...(annex.dropsOldCode === true && findSkips(peer, record, self ? own : objects)),
+    waits: { ...annex.waits },
+    ...findSkips(peer, record, self ? own : objects),
     ...describeOutdated(peer, self ? own : objects),
     health: { ...health },
     finish: { ...finish },

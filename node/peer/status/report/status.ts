@@ -77,8 +77,8 @@ export type AccessPath = 'listener' | 'server' | 'calls' | 'none'
 
 export interface ObjectStatus extends ObjectRecord {
   className: string
-  /** How clients reach the object. Peers of earlier releases omit this field. */
-  entrance?: AccessPath
+  /** How clients reach the object. */
+  entrance: AccessPath
   futures: number[]
   /** The reason why the next scheduled adapter for a newer version has not started, or an empty string if none is scheduled. */
   futureReason: string
@@ -94,136 +94,118 @@ export interface ObjectStatus extends ObjectRecord {
 
 export interface PeerStatus {
   peer: string
-  /**
-   * The value of `--name` or the host name, or null if there is neither. Names are not unique. Peers of earlier releases omit
-   * this field.
-   */
-  name?: string | null
-  /** The peer's previous name, or null if it was never renamed. Peers of earlier releases omit this field. */
-  formerName?: string | null
-  /** The peer's release of upstart-peer, such as `0.2.0+1a2b3c4d`, or null if the peer does not report it, as in release 0.1.0. */
-  release?: string | null
+  /** The value of `--name` or the host name, or null if there is neither. Names are not unique. */
+  name: string | null
+  /** The peer's previous name, or null if it was never renamed. */
+  formerName: string | null
+  /** The peer's release of upstart-peer, such as `0.12.0+1a2b3c4d`, or null until its annex has arrived. */
+  release: string | null
   self: boolean
   connected: boolean
   /** Whether the peer is unreachable, because the reporting peer cannot connect to it or its neighbours have lost contact with it. */
   missed: boolean
   /** The reporting peer has only a stored record of this peer, and has not heard of it since its own start, or for days. */
   remembered?: true
-  /** The last known sign of life of a peer that is `missed`. Releases up to 0.6.0 omit this field. */
+  /** The last known sign of life of a peer that is `missed`. */
   lastSeenAt?: string
   /** The peer's setting `may-be-off`, if it has one. */
   mayBeOffMs?: number
   /** When the peer's absence becomes a problem. It is present only while the peer is `missed` and that is no problem. */
   mayBeOffUntil?: string
   /** The relay through which the peer is connected, or null if it is connected directly or not at all. */
-  via?: string | null
+  via: string | null
   /** Whether the peer has left the fleet. */
   left: boolean
-  /** Whether the peer has been told to leave but has not left yet. Peers of earlier releases omit this field. */
-  leaving?: boolean
+  /** Whether the peer has been told to leave but has not left yet. */
+  leaving: boolean
   /** Whether an operator has excluded the peer, and no newer roster lists it. */
   excluded: boolean
-  /**
-   * Whether the fleet no longer counts the peer, because it has left, or is excluded and does not respond. Peers of earlier
-   * releases omit this field.
-   */
-  gone?: boolean
+  /** Whether the fleet no longer counts the peer, because it has left, or is excluded and does not respond. */
+  gone: boolean
   group: string | null
-  /** The number of the peer's ticket in a private fleet. Peers of earlier releases omit this field. */
-  ticket?: number | null
+  /** The number of the peer's ticket in a private fleet. */
+  ticket: number | null
   labels: Record<string, string>
   addresses: string[]
-  /**
-   * The addresses of other live processes with the same identity, or null if none are known (SPEC I9). Peers of earlier
-   * releases omit this field.
-   */
-  duplicates?: string[] | null
+  /** The addresses of other live processes with the same identity, or null if none are known (SPEC I9). */
+  duplicates: string[] | null
   /** The reason why the reporting peer's last dial failed, or null if the peer is connected or was not dialled. */
-  unreached?: Unreached | null
+  unreached: Unreached | null
   head: { version: number; hash: string }
   objects: Record<string, ObjectRecord>
-  /** The facts of each object's wait that its record lacks. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
-  waits?: Readonly<Record<string, ReportedWait>>
-  /** The releases that each object will skip on its way to a later one. Omitted if there are none, and by releases up to 0.4.0. */
+  /** The facts of each object's wait that its record lacks. */
+  waits: Readonly<Record<string, ReportedWait>>
+  /** The releases that each object will skip on its way to a later one. Omitted if there are none. */
   skips?: Record<string, number[]>
   /** For each object whose code is at least two releases behind the shared database, the release that has migrated that database. */
   outdatedBy?: Record<string, number>
-  /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
-  health?: Record<string, ObjectHealth>
-  /**
-   * The disk, clock and settings faults that this peer has published. The peer that produced the status adds a fix to each.
-   * Peers of earlier releases omit this field.
-   */
-  faults?: (Fault & { fix: string })[]
-  /** The peer's `--proxy` and `--gateway` listeners. Omitted if that peer or the reporting peer runs an earlier release. */
+  /** Additional health data for each object: its restarts within a day and its failure rate. */
+  health: Record<string, ObjectHealth>
+  /** The disk, clock and settings faults that this peer has published. The peer that produced the status adds a fix to each. */
+  faults: (Fault & { fix: string })[]
+  /** The peer's `--proxy` and `--gateway` listeners. This field and `reportsAll` are omitted until its annex has arrived. */
   listeners?: ReportedListener[]
-  /** The ports of servers that `--ports-address` has opened. Omitted if there are none, and by earlier releases. */
+  /** The ports of servers that `--ports-address` has opened. Omitted if there are none. */
   ports?: ReportedPort[]
-  /** Whether `faults` and `listeners` are complete. Omitted if that peer or the reporting peer runs an earlier release. */
+  /** Whether `faults` and `listeners` are complete. */
   reportsAll?: boolean
-  /** Whether the peer applies the minimum ready time of servers. Omitted if that peer or the reporting peer runs an earlier release. */
+  /** @deprecated It is true for every peer whose annex has arrived. */
   appliesMinReady?: boolean
-  /** Whether the peer supports `restart` and `maintain`. Omitted if that peer or the reporting peer runs an earlier release. */
+  /** @deprecated It is true for every peer whose annex has arrived. */
   takesTurns?: boolean
-  /** Whether an unready server takes the permit for its repair. Peers of release 0.3.0 or older do not, and omit this field. */
+  /** @deprecated It is true for every peer whose annex has arrived. */
   repairsInTurn?: boolean
-  /** Whether the peer supports `accept --only`. Omitted if that peer or the reporting peer runs release 0.3.0 or older. */
+  /** @deprecated It is true for every peer whose annex has arrived. */
   takesAcceptances?: boolean
-  /** The kinds of directive that the peer obeys. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
+  /** The kinds of directive that the peer obeys. */
   obeys?: readonly string[]
-  /** The services that the peer runs although they do not belong on it. Releases up to 0.8.0 omit this field and the next. */
+  /** The services that the peer runs although they do not belong on it. */
   misplaced?: string[]
   /** The removed services that the peer is still stopping. */
   removing?: readonly string[]
-  /** Whether the peer drops the directives that are no longer needed. Omitted if that peer or the reporting peer runs release 0.6.0 or older. */
+  /** @deprecated It is true for every peer whose annex has arrived. */
   dropsDirectives?: boolean
-  /** A random string that changes whenever the peer starts. Releases up to 0.5.0 omit this field. */
+  /** A random string that changes whenever the peer starts. */
   startId?: string
   /** For each object whose requests fail on the schema of a later release, the calls that showed it. */
   oldCodeFailures?: Record<string, { version: number; calls: number; failed: number }>
   /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
-  /**
-   * Why a running server is not ready: it has `lapsed` and may still serve, is `starting`, or has `failed`. Releases up to 0.4.0 omit
-   * this field.
-   */
+  /** Why a running server is not ready: it has `lapsed` and may still serve, is `starting`, or has `failed`. */
   unreadiness?: Readonly<Record<string, 'lapsed' | 'starting' | 'failed'>>
-  /** The unready servers whose `ready` hook has exceeded its time limit. Releases up to 0.4.0 omit this field. */
+  /** The unready servers whose `ready` hook has exceeded its time limit. */
   probeTimeouts?: Readonly<Record<string, boolean>>
-  /** Present while the peer holds its group's permit. Releases up to 0.4.0 omit this field. */
+  /** Present while the peer holds its group's permit. */
   holdsPermit?: true
-  /** For each replicated class, whether the peer votes. Releases up to 0.4.0 omit this field. */
+  /** For each replicated class, whether the peer votes. */
   voting?: Readonly<Record<string, VotingReport>>
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */
   turn?: Turn
-  /** The last turns that the peer has begun, oldest first. Releases up to 0.3.0 omit this field. */
+  /** The last turns that the peer has begun, oldest first. */
   recentTurns?: readonly ReportedTurn[]
   /** The last commands of `upstart run` that have ended on the peer, oldest first. */
   recentTasks?: readonly ReportedTask[]
-  /** A string that changes whenever the peer's host boots. Releases up to 0.3.0 omit this field. */
+  /** A string that changes whenever the peer's host boots. */
   boot?: string
-  /** The CPU architecture of the peer's host, such as `x64`. Releases up to 0.4.0 omit this field. */
+  /** The CPU architecture of the peer's host, such as `x64`. */
   architecture?: string
-  /** The version of the peer's Node.js, such as `26.10.0`. Releases up to 0.7.0 omit this field. */
+  /** The version of the peer's Node.js, such as `26.10.0`. */
   nodeVersion?: string
   /** The results of the peer's last restarts. */
   restarts?: readonly RestartResult[]
-  /** A number that increases whenever the peer starts. Peers of earlier releases omit this field. */
-  incarnation?: number
-  /**
-   * The progress of `upstart finish` for each server: `agreed` (rollback is no longer possible) or `done`. Peers of earlier
-   * releases omit this field.
-   */
-  finish?: Record<string, FinishStep>
+  /** A number that increases whenever the peer starts. */
+  incarnation: number
+  /** The progress of `upstart finish` for each server: `agreed` (rollback is no longer possible) or `done`. */
+  finish: Record<string, FinishStep>
   /** The result of each object's last rehearsal, with the worst findings and gaps first. Omitted if the peer has not rehearsed. */
   rehearsals?: Record<string, RehearsalResult & { ranked?: RankedFinding[]; notCompared?: string[] }>
   /** For each object whose rehearsal would not fit on the peer's disk, the free space that it needs in MiB. */
   rehearsalNeedsMib?: Record<string, number>
-  /** What the running rehearsal is doing, in words for people. Releases up to 0.6.0 omit this field. */
+  /** What the running rehearsal is doing, in words for people. */
   rehearsalSteps?: Record<string, string>
-  /** For each object, the last stop that has cut off requests or killed an application. Releases up to 0.5.0 omit this field. */
+  /** For each object, the last stop that has cut off requests or killed an application. */
   forcedStops?: Record<string, ForcedStop>
-  /** For each application whose health check gets only a 404, the result of requesting `/`. Releases up to 0.6.0 omit this field. */
+  /** For each application whose health check gets only a 404, the result of requesting `/`. */
   frontPages?: Record<string, FrontPage>
   /** For each application, the workers that run on this peer. Omitted if there are none. */
   workers?: Record<string, WorkerReport[]>
@@ -231,15 +213,15 @@ export interface PeerStatus {
   workerLabels?: Record<string, { version: number; labels: Record<string, string> }>
   /** For each application, the last stop that has killed workers. Omitted if there is none. */
   workerKills?: Record<string, WorkerKill>
-  /** Present if the peer runs code without a sandbox. Releases up to 0.5.0 omit this field. */
+  /** Present if the peer runs code without a sandbox. */
   isUnconfined?: true
   /** It is present if the host lacks the programs with which a PostgreSQL database is rehearsed. */
   lacksPostgres?: true
   /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
   rebootNeed?: string
-  /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */
+  /** The last patch of the peer's host, and its timer. */
   patch?: PatchReport
-  /** For a few objects, the recent patch that has not restarted them. Releases up to 0.5.0 omit this field. */
+  /** For a few objects, the recent patch that has not restarted them. */
   untriedPatches?: Readonly<Record<string, UntriedPatch>>
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
@@ -249,10 +231,10 @@ export interface PeerStatus {
   givenUpStates?: Omit<ReportedPreviousState, 'until'>[]
   /** The latest states that the peer has deleted before their day had ended, because it needed their space. */
   evictedStates?: Omit<ReportedPreviousState, 'until'>[]
-  /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */
-  lastBackupAt?: string | null
-  /** The traffic of each object for which the peer reports it. Peers of earlier releases omit this field. */
-  traffic?: Record<string, TrafficReport>
+  /** When the peer's last good backup was made, or null if it reports none. */
+  lastBackupAt: string | null
+  /** The traffic of each object for which the peer reports it. */
+  traffic: Record<string, TrafficReport>
 }
 
 export interface Unreached {
@@ -281,13 +263,13 @@ export interface LoggedServer {
   ports: [outer: number, inner: number][]
   /** Whether it has a `finish` hook. */
   finish: boolean
-  /** Set if it has a `beforeStop` hook. Releases up to 0.4.0 omit this field. */
+  /** Set if it has a `beforeStop` hook. */
   beforeStop?: true
   /** The restriction that the server's author has placed on rollbacks, or null if there is none. */
   undo: 'never' | 'while-mixed' | null
   /** If the upgrade is a rollback, the version whose code it restores, and otherwise null. */
   downgradeTo: number | null
-  /** The server's own systemd unit, if that unit runs it. Releases up to 0.4.0 omit this field. */
+  /** The server's own systemd unit, if that unit runs it. */
   unit?: string
 }
 
@@ -314,33 +296,33 @@ export interface LoggedUpgrade {
   retired: boolean
   /**
    * Whether `upstart undo` can roll this version back. It is set only for the newest version, and only if the peer has its
-   * bundle. Peers of earlier releases omit this field.
+   * bundle.
    */
   rollback?: boolean
   /**
    * The operator commands in effect for this version. `retire` is listed only if the retirement also prevents callers from
-   * running the version's adapters. Peers of earlier releases omit this field.
+   * running the version's adapters.
    */
-  ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
-  /** The classes that run as servers. Peers of earlier releases omit this field. */
-  servers?: LoggedServer[]
-  /** The objects whose data the upgrade migrates. Releases up to 0.3.0 omit this field. */
-  migrates?: string[]
-  /** The schedule of each class, while a known peer has yet to upgrade to this version. Releases up to 0.4.0 omit this field. */
+  ordered: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
+  /** The classes that run as servers. */
+  servers: LoggedServer[]
+  /** The objects whose data the upgrade migrates. */
+  migrates: string[]
+  /** The schedule of each class, while a known peer has yet to upgrade to this version. */
   schedules?: Record<string, Schedule>
   /** Whether the version is a release from a service file. For a first version, it is set only if the peer has its bundle. */
   fromServiceFile?: true
-  /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
+  /** Present if the version belongs to an application, which an abort of another service does not stop. */
   application?: 'release' | 'rollback' | undefined
-  /** The path of an application's secrets file, if `upstart secrets` can write it. Releases up to 0.7.0 omit this field. */
+  /** The path of an application's secrets file, if `upstart secrets` can write it. */
   secretsFile?: string
-  /** The permissions that the version needs, if any, as values of `allow`. Releases up to 0.10.0 omit this field. */
+  /** The permissions that the version needs, if any, as values of `allow`. */
   needs?: string[]
   /** For the rollback of an application, the version whose code it has. */
   restores?: number | undefined
   /** The release that has introduced the API of this version of an application. It is omitted unless a breaking change is in force. */
   api?: number | undefined
-  /** Set if the peer remembers that a host has served this version of an application. Releases up to 0.9.0 omit this field. */
+  /** Set if the peer remembers that a host has served this version of an application. */
   wasServed?: true
   /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */
   migrateOnce?: RunStatus
@@ -348,17 +330,17 @@ export interface LoggedUpgrade {
   rehearsesDatabase?: true
   /** For a rollback, the release with its code, while the `migrateOnce` of that release has not succeeded. */
   awaitsRunOf?: number
-  /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */
+  /** Whether the roll-out goes on without offline hosts. */
   hasIndependentHosts?: true
-  /** Set if the version is a release whose canaries can be any hosts. Releases up to 0.9.0 omit this field. */
+  /** Set if the version is a release whose canaries can be any hosts. */
   drawsCanaries?: true
   /** The hosts that the release has named to go first, in their order. */
   firstHosts?: readonly string[]
-  /** Set while a rollback takes turns that `hasten` would end. Releases up to 0.7.0 omit this field. */
+  /** Set while a rollback takes turns that `hasten` would end. */
   takesTurns?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
-  /** Set if an operator has aborted the version. Unlike `aborted`, it is not set by a replacement. Releases up to 0.9.0 omit this field. */
+  /** Set if an operator has aborted the version. Unlike `aborted`, it is not set by a replacement. */
   wasAborted?: true
   /** Set if the peer remembers that a later release corrects this one without replacing it. */
   corrected?: true
@@ -366,9 +348,9 @@ export interface LoggedUpgrade {
   supersedes?: number | undefined
   /** Set if no host had served any earlier release when this one was packed, and if the peer has the bundle. */
   followsUnserved?: true | undefined
-  /** What has become of a recent version of an application, unless it is replaced. Releases up to 0.6.0 omit this field. */
+  /** What has become of a recent version of an application, unless it is replaced. */
   release?: ReleaseStatus
-  /** How the version stands. It is omitted for an old version whose facts are forgotten, and by releases up to 0.7.0. */
+  /** How the version stands. It is omitted for an old version whose facts are forgotten. */
   standing?: Standing
   /** Why the version is faulty, with up to 8 of the hosts that show it. */
   fault?: VersionFault
@@ -376,11 +358,11 @@ export interface LoggedUpgrade {
   smokeTest?: SmokeTestStatus
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible?: number | undefined
-  /** The other such releases, oldest first. Releases up to 0.9.0 omit this field. */
+  /** The other such releases, oldest first. */
   earlierIrreversible?: number[] | undefined
-  /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */
+  /** Whether the peer or one of its neighbours has the whole bundle. */
   available?: true
-  /** Whether the peer itself has the whole bundle. Releases up to 0.5.0 omit this field. */
+  /** Whether the peer itself has the whole bundle. */
   stored?: true
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
@@ -432,10 +414,10 @@ export interface RosterStatus {
   group: string
   number: number
   members: string[]
-  /** Whether two statements list different members for this roster number. Peers of earlier releases omit this field. */
-  disputed?: boolean
-  /** The members that are excluded from this roster. Peers of earlier releases omit this field. */
-  excluded?: string[]
+  /** Whether two statements list different members for this roster number. */
+  disputed: boolean
+  /** The members that are excluded from this roster. */
+  excluded: string[]
   /** The former members that are gone, but for which the queried peer's own group still waits. It is omitted if there are none. */
   awaited?: string[]
   /** This is omitted unless too many members are excluded, or were dropped while they were absent. */
@@ -461,11 +443,8 @@ export interface RootStatus {
    * listed (SPEC T14).
    */
   lapsed: string[]
-  /**
-   * In a private fleet, the ids of key holders who no longer have a role but whose tickets were not revoked. Peers of earlier
-   * releases omit this field.
-   */
-  replaced?: string[]
+  /** In a private fleet, the ids of key holders who no longer have a role but whose tickets were not revoked. */
+  replaced: string[]
 }
 
 /**
@@ -521,12 +500,9 @@ export interface VersionHealth {
   /** `run` is the number of known peers that run this version, and `well` is how many of them have no known fault. */
   run: number
   well: number
-  /**
-   * The number of unreachable peers that were last seen running this version. They are not included in `run`. Peers of earlier
-   * releases omit this field.
-   */
-  unreachable?: number
-  /** These three fields are omitted if nothing speaks against the version. Releases up to 0.8.0 report at most `origin`. */
+  /** The number of unreachable peers that were last seen running this version. They are not included in `run`. */
+  unreachable: number
+  /** These three fields are omitted if nothing speaks against the version. */
   suspect?: Suspect
   ground?: Ground
   origin?: Origin
@@ -601,25 +577,25 @@ export interface Concern {
   cause: string | null
   /** What to do, with the command. */
   fix: string
-  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
-  remedy?: Remedy
-  /** The text and the cause, arranged so that the text quotes no error and no setting. Releases up to 0.3.0 omit this field. */
-  heading?: { text: string; cause: string | null }
+  /** The options from which `fix` is rendered. */
+  remedy: Remedy
+  /** The text and the cause, arranged so that the text quotes no error and no setting. */
+  heading: { text: string; cause: string | null }
   /** The ids of up to 8 affected peers. */
   peers: string[]
   object: string | null
   version: number | null
-  /** Whether client requests fail or are slow as a result. Peers of earlier releases omit this field. */
-  affectsClients?: boolean
-  /** The keys of its entries in `fleetProblems`. Releases up to 0.2.0 omit this field. */
-  keys?: string[]
+  /** Whether client requests fail or are slow as a result. */
+  affectsClients: boolean
+  /** The keys of its entries in `fleetProblems`. */
+  keys: string[]
 }
 
 /** A part of the fleet whose problems the queried peer cannot see. */
 export interface Unobserved {
   /**
    * The reason for the gap:
-   * - `release`: some peers run earlier releases.
+   * - `release`: the annex of some peers, which names their release and their problems, has not arrived.
    * - `overflow`: some peers have more to report than fits in their annex.
    * - `view`: the fleet has more peers than one peer keeps records for.
    * - `unseen`: no record has arrived from some peers.
@@ -629,8 +605,8 @@ export interface Unobserved {
   text: string
   /** How to get the missing information. */
   fix: string
-  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
-  remedy?: Remedy
+  /** The options from which `fix` is rendered. */
+  remedy: Remedy
   /** The ids of the affected peers, if they are known. */
   peers: string[]
 }
@@ -639,10 +615,10 @@ export interface Unobserved {
 export interface RolloutStep {
   /** The title and the constraints together. */
   text: string
-  /** The peers or the condition of the step. Releases up to 0.4.0 omit this field. */
-  title?: string
-  /** The limits that apply while its peers upgrade. Releases up to 0.4.0 omit this field. */
-  constraints?: string[]
+  /** The peers or the condition of the step. */
+  title: string
+  /** The limits that apply while its peers upgrade. */
+  constraints: string[]
   /** `halted` means that the roll-out will not continue by itself. */
   state: 'done' | 'now' | 'halted' | 'next'
   /** The number of known peers in this step and how many of them run the version, or null if the step does not upgrade peers. */
@@ -673,8 +649,8 @@ export interface Headline {
   cause: string | null
   /** What to do, or null if nothing needs an operator's attention. */
   fix: string | null
-  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
-  remedy?: Remedy
+  /** The options from which `fix` is rendered. */
+  remedy: Remedy
   /** The estimated milliseconds until all peers run the newest version, or null unless the roll-out is progressing. */
   leftMs: number | null
 }
@@ -729,49 +705,48 @@ export interface StatusRequest {
 }
 
 export interface Status {
-  /** The fleet's most severe concern, or the progress of its newest upgrade. Peers of earlier releases omit this field. */
-  headline?: Headline
+  /** The fleet's most severe concern, or the progress of its newest upgrade. */
+  headline: Headline
   /**
-   * Whether an upgrade or a planned stop on a known peer will go on without an operator. If it is false, the fleet is at rest or
-   * stuck, and `fleetProblems` tells which. Releases up to 0.3.0 omit this field.
+   * Whether an upgrade or a planned stop on a known peer will go on without an operator. If it is false, the fleet is at rest
+   * or stuck, and `fleetProblems` tells which.
    */
-  continuesByItself?: boolean
-  /** The forecast for the most urgent roll-out, or null if there is no upgrade. Releases up to 0.4.0 omit this field. */
-  forecast?: Forecast | null
-  /** The steps of each upgrade in progress. Peers of earlier releases omit this field. */
-  rollouts?: RolloutSteps[]
-  /** Everything that needs an operator's attention, most severe first. Releases up to 0.2.0 omit this field. */
-  fleetProblems?: DescribedProblem[]
-  /** The same problems, with those that are alike merged into one entry. Peers of earlier releases omit this field. */
-  concerns?: Concern[]
+  continuesByItself: boolean
+  /** The forecast for the most urgent roll-out, or null if there is no upgrade. */
+  forecast: Forecast | null
+  /** The steps of each upgrade in progress. */
+  rollouts: RolloutSteps[]
+  /** Everything that needs an operator's attention, most severe first. */
+  fleetProblems: DescribedProblem[]
+  /** The same problems, with those that are alike merged into one entry. */
+  concerns: Concern[]
   /**
-   * The parts of the fleet that `concerns` cannot cover. The fleet is known to be healthy only if both lists are empty. Peers
-   * of earlier releases omit this field.
+   * The parts of the fleet that `concerns` cannot cover. The fleet is known to be healthy only if both lists are empty.
    */
-  unobserved?: Unobserved[]
-  /** The health of each version of each object across all known peers. Peers of earlier releases omit this field. */
-  health?: LineageHealth[]
-  /** The traffic of each object by running version, newest first. Peers of earlier releases omit this field. */
-  traffic?: VersionTraffic[]
-  /** How many calls the canaries of each active version have served. Peers of earlier releases omit this field. */
-  canaries?: CanaryStatus[]
-  /** The guards that are holding peers back. Peers of earlier releases omit this field. */
-  halts?: HaltStatus[]
+  unobserved: Unobserved[]
+  /** The health of each version of each object across all known peers. */
+  health: LineageHealth[]
+  /** The traffic of each object by running version, newest first. */
+  traffic: VersionTraffic[]
+  /** How many calls the canaries of each active version have served. */
+  canaries: CanaryStatus[]
+  /** The guards that are holding peers back. */
+  halts: HaltStatus[]
   fleet: string
   peer: string
-  /** The name of this peer. Peers of earlier releases omit this field. */
-  name?: string | null
+  /** The name of this peer. */
+  name: string | null
   release: string
   /** The wall-clock time that the peer uses for its decisions. */
   at: string
   upMs: number
   addresses: string[]
-  /** The addresses that this peer does not announce, because a record holds only eight. Earlier releases omit this field. */
-  omittedAddresses?: string[]
+  /** The addresses that this peer does not announce, because a record holds only eight. */
+  omittedAddresses: string[]
   /** The URL of the dashboard, or null if there is none. */
   http: string | null
-  /** The values of `--proxy`. Peers of earlier releases omit this field. */
-  proxies?: readonly string[]
+  /** The values of `--proxy`. */
+  proxies: readonly string[]
   head: { version: number; hash: string }
   root: RootStatus
   log: LoggedUpgrade[]
@@ -790,22 +765,19 @@ export interface Status {
   rosters: RosterStatus[]
   objects: Record<string, ObjectStatus>
   neighbours: string[]
-  /** Whether the peer has joined its fleet, or is its first peer. Peers of earlier releases omit this field. */
-  joined?: boolean
+  /** Whether the peer has joined its fleet, or is its first peer. */
+  joined: boolean
   /** The ticket that admits this peer, and when it expires; null in an open fleet. */
   ticket: { number: number; expires: string; isGood: boolean } | null
-  /**
-   * The operators whose tickets the peer has accepted since startup. It is empty in an open fleet. Peers of earlier releases
-   * omit this field.
-   */
-  operators?: { peer: string; ticket: number }[]
-  /** The tickets of known members and operators that expire soon, earliest first. Peers of earlier releases omit this field. */
-  expiring?: ExpiringTicket[]
+  /** The operators whose tickets the peer has accepted since startup. It is empty in an open fleet. */
+  operators: { peer: string; ticket: number }[]
+  /** The tickets of known members and operators that expire soon, earliest first. */
+  expiring: ExpiringTicket[]
   /** The reason why this peer has not left yet although it was told to, or null if it was not told to leave. */
   leaving: string | null
   peers: PeerStatus[]
   /** The traffic that this peer relays for members that cannot reach each other directly, or null if there is none. */
-  relayed?: Relayed | null
+  relayed: Relayed | null
   /** The number of messages sent to other peers since startup, by kind. */
   sent: Record<string, number>
   /** The disk space that bundles use, their quota, and the bytes uploaded to other peers since startup. */
@@ -814,23 +786,17 @@ export interface Status {
   calls: { class: string; version: number; method: string; outcome: string; count: number }[]
   /** The calls from other nodes and clients that this node has served. */
   answered: AnsweredCount[]
-  /**
-   * The traffic that this node's objects have served since startup, with estimated latencies. Peers of earlier releases omit
-   * this field.
-   */
-  served?: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
+  /** The traffic that this node's objects have served since startup, with estimated latencies. */
+  served: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
   /** The calls from this node that local adapters translated, because the other node does not serve the version. */
   guests: CallerSideCount[]
-  /** The objects whose peers are not known to share their data. Releases up to 0.3.0 omit this field. */
-  separateData?: string[]
+  /** The objects whose peers are not known to share their data. */
+  separateData: string[]
   /** How hosted code is confined: `bwrap` or `none`. */
   sandbox: string
-  /**
-   * The reason why hosted code is not confined and how to fix that, or null if it is confined. Peers of earlier releases omit
-   * this field.
-   */
-  unconfined?: { reason: string; fix: string } | null
-  /** The settings that do not work (SPEC J9). Peers of earlier releases omit this field. */
-  problems?: SettingProblem[]
+  /** The reason why hosted code is not confined and how to fix that, or null if it is confined. */
+  unconfined: { reason: string; fix: string } | null
+  /** The settings that do not work (SPEC J9). */
+  problems: SettingProblem[]
   alarms: Alarm[]
 }

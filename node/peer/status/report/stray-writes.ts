@@ -1,9 +1,10 @@
 /** Tells from a peer's status whether a client's call without a target is a write that a later call may not find. */
+
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import type { CallRequest } from '../../../../src/versions/author-api.ts'
 import type { UpgradeFile } from '../../bundles/upgrade-file.ts'
-import { describeUntargetedWrite, haveSeparateData, readSharing } from '../../calls/sharing.ts'
+import { describeUntargetedWrite } from '../../calls/sharing.ts'
 import type { Status } from './status.ts'
 
 export interface UpgradeSource {
@@ -18,18 +19,14 @@ export async function isStrayWrite(
 ): Promise<boolean | undefined> {
   const logged = log.find((one) => one.version === version)
   const object = logged?.classes.find(({ name }) => name === className)?.object
-  if (logged === undefined || object === undefined || separateData?.includes(object) === false) return undefined
+  if (logged === undefined || object === undefined || !separateData.includes(object)) return undefined
   const hosts = peers.filter(({ left, objects }) => !left && (objects[object]?.version ?? 0) > 0)
   if (hosts.length < 2) return undefined
-  // A peer of the first release does not send its upgrades. Any method may then be a write.
   const fetched = await source.upgrade(logged.hash).catch(toRefusal)
-  const upgrade =
-    fetched instanceof Refusal ? undefined : fetched.envelope.content.classes.find(({ to }) => to === className)
-  if (upgrade === undefined) return true
-  if (upgrade.interface.methods[method]?.kind !== 'mutator') return false
-  // Peers of earlier releases do not report `separateData`, but the manifest shows whether a class is replicated.
-  const sharing = readSharing(upgrade, undefined)
-  return separateData !== undefined || haveSeparateData(hosts.map(({ group }) => ({ group, sharing })))
+  // Without the manifest, any method may be a write.
+  if (fetched instanceof Refusal) return true
+  const upgrade = fetched.envelope.content.classes.find(({ to }) => to === className)
+  return upgrade?.interface.methods[method]?.kind === 'mutator'
 }
 
 const warn = (text: string): void => process.emitWarning(text, { code: 'UPSTART_UNTARGETED_WRITE' })

@@ -9,7 +9,6 @@ import { hasBegun } from '../../../../src/overlay/protocol/turn.ts'
 import { formatTime } from '../../../../src/schedule/duration.ts'
 import type { WaitKind } from '../../../../src/wait-kinds.ts'
 import { describeOfflineHosts, listOfflineHosts } from '../applications/offline-hosts.ts'
-import { affectsClients, remedyOf } from '../earlier-releases.ts'
 import type { ProblemKind } from '../problems/kinds.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
 import { seeExplanation } from '../remedies/peer-remedies.ts'
@@ -91,7 +90,7 @@ type Verdict = Pick<Forecast, 'state' | 'text'> & Partial<Forecast>
 /** A verdict whose text, if it has one, follows the share of the upgraded peers. */
 type Progress = Omit<Verdict, 'text'> & { text?: string | undefined }
 
-/** @param name a version number or the hash of an entry. @param status must list its problems (see `withProblems`). */
+/** @param name a version number or the hash of an entry. */
 export function forecast(status: Status, name: string): Forecast {
   const isNamed = ({ version, hash }: Pick<LoggedUpgrade, 'version' | 'hash'>) => `${version}` === name || hash === name
   const upgrade = status.log.find(isNamed)
@@ -121,7 +120,7 @@ export function forecastFleet(status: Status): Forecast | null {
 }
 
 /** Returns the fields of the status that follow from the forecast. */
-export function forecastFields(status: Status): Required<Pick<Status, 'forecast' | 'continuesByItself'>> {
+export function forecastFields(status: Status): Pick<Status, 'forecast' | 'continuesByItself'> {
   const found = forecastFleet(status)
   const isOpen = found !== null && found.outcome === null && found.of > 0
   return { forecast: found, continuesByItself: isOpen || new WaitGraph(status).isAnyProgressing() }
@@ -209,7 +208,7 @@ function withLostPeers(status: Status, verdict: Verdict, hosted: readonly Hosted
 
 /** Finds the faults of a version on the peers that have installed it. */
 const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
-  (status.fleetProblems ?? [])
+  status.fleetProblems
     // A server that keeps losing its readiness after a planned stop is ready in some of the statuses.
     .filter(({ kind, facts }) => FAULTS_IN_SERVICE.has(kind) || (kind === 'stalled-stop' && !facts['isDraining']))
     .filter(({ subject }) => subject.version === version)
@@ -236,10 +235,10 @@ function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly
 
 /** Finds a concern that affects clients, and that therefore keeps a roll-out from counting as done. */
 function findHarm({ concerns }: Status, isRelevant: (concern: Concern) => boolean): Verdict | undefined {
-  const harm = concerns?.find((concern) => affectsClients(concern) && isRelevant(concern))
+  const harm = concerns.find((concern) => concern.affectsClients && isRelevant(concern))
   if (harm === undefined) return undefined
-  const { text, cause, peers, keys = [] } = harm
-  return { state: 'needs-operator', outcome: 'waits for you', text, cause, peers, keys, remedy: remedyOf(harm) }
+  const { text, cause, peers, keys } = harm
+  return { state: 'needs-operator', outcome: 'waits for you', text, cause, peers, keys, remedy: harm.remedy }
 }
 
 function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Hosted[]): Verdict {
@@ -298,7 +297,7 @@ function findLaterObstacle(status: Status, behind: readonly Hosted[]): Obstacle 
 
 const findOwnProblem = (status: Status, graph: WaitGraph, { peer, object }: Blocker): DescribedProblem | undefined =>
   graph.findProblem(peer, object) ??
-  status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad')
+  status.fleetProblems.find(({ subject, severity }) => subject.peer === peer && severity === 'bad')
 
 /** A host that comes back may know the outcome of its run, or hand over. */
 const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
@@ -313,13 +312,13 @@ function earliest(times: readonly (number | undefined)[]): string | null {
   return known.length === 0 ? null : new Date(Math.min(...known)).toISOString()
 }
 
-function describe({ fleetProblems = [], concerns = [] }: Status, obstacle: Obstacle): Verdict {
+function describe({ fleetProblems, concerns }: Status, obstacle: Obstacle): Verdict {
   const { kind, text, cause = null, remedy, peers } = obstacle
   const listed = fleetProblems.find(
     (one) =>
       one.kind === (PROBLEM_KINDS[kind] ?? kind) && (peers.length === 0 || one.peers.some((id) => peers.includes(id)))
   )
-  const { keys = [] } = concerns.find((one) => listed !== undefined && one.keys?.includes(listed.key)) ?? {}
+  const { keys = [] } = concerns.find((one) => listed !== undefined && one.keys.includes(listed.key)) ?? {}
   return { state: 'needs-operator', outcome: 'waits for you', text, cause, remedy, peers, keys }
 }
 
@@ -328,7 +327,7 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
   const target = host?.objects[object]?.target ?? 0
   const problem =
     findOwnProblem(status, graph, { peer, object }) ??
-    status.fleetProblems?.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
+    status.fleetProblems.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
     graph.findProblem(peer)
   if (problem !== undefined) return describeProblem(status, problem)
   if (host !== undefined && isOffAsAllowed(host))

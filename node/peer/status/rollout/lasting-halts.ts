@@ -23,7 +23,7 @@ export function findLastingHalts(status: Status, peer: string): Obstacle[] {
 }
 
 function isHaltedBy(status: Status, { version, standing, classes }: LoggedUpgrade, peer: string): boolean {
-  if (status.halts?.some((one) => one.version === version && one.peers.includes(peer))) return true
+  if (status.halts.some((one) => one.version === version && one.peers.includes(peer))) return true
   if (findKills(status).some((one) => one.version === version && one.peer === peer)) return true
   if (standing !== 'faulty') return false
   const host = status.peers.find((one) => one.peer === peer)

@@ -1,7 +1,6 @@
 /** The obstacles that lie with peers and their groups, whatever has been signed: unreachable peers, faults and rosters (SPEC C12). */
 
 import { advise, type Remedy, upstart } from '../../../../src/remedy.ts'
-import { remedyOf } from '../earlier-releases.ts'
 import { findCase } from '../health/fleet-health.ts'
 import { describeLostMajority, remedyForLostMajority } from '../health/lost-majority.ts'
 import type { ProblemKind } from '../problems/kinds.ts'
@@ -12,17 +11,7 @@ import { isGone, nameOf, namesIn } from '../report/peer-status.ts'
 import type { LostMajority, PeerStatus, Status } from '../report/status.ts'
 
 /** The obstacles that the status does not list as problems, or lists under another kind. */
-type UnlistedKind =
-  | 'begun'
-  | 'earlier-release'
-  | 'group'
-  | 'hold'
-  | 'label'
-  | 'removed'
-  | 'replaced'
-  | 'roster'
-  | 'stuck'
-  | 'unchecked'
+type UnlistedKind = 'begun' | 'group' | 'hold' | 'label' | 'removed' | 'replaced' | 'roster' | 'stuck' | 'unchecked'
 
 export type ObstacleKind = ProblemKind | UnlistedKind
 
@@ -40,27 +29,27 @@ export interface Obstacle {
 }
 
 /** Describes a problem together with those that are alike, in the words of the status. */
-export function describeProblem({ concerns = [] }: Status, problem: DescribedProblem): Obstacle {
-  const concern = concerns.find(({ keys }) => keys?.includes(problem.key))
+export function describeProblem({ concerns }: Status, problem: DescribedProblem): Obstacle {
+  const concern = concerns.find(({ keys }) => keys.includes(problem.key))
   const { subject } = problem
   const shown = concern ?? problem
   // A kind that only a later release knows is passed on to programs, and matches no table of this release.
   const kind = problem.kind as ProblemKind
   // On the queried peer, the text of this kind only names the server.
   const { text, cause } = (kind === 'unreversed' ? concern?.heading : undefined) ?? shown
-  return { kind, version: subject.version, text, cause, peers: shown.peers, remedy: remedyOf(shown) }
+  return { kind, version: subject.version, text, cause, peers: shown.peers, remedy: shown.remedy }
 }
 
-/** Releases up to 0.2.0 list no problems, and the status omits a peer that is away as planned. */
-const adviseOn = (problem: Parameters<typeof remedyOf>[0] | undefined): Remedy =>
-  problem === undefined ? advise('inspect', 'see the cause', upstart`status`) : remedyOf(problem)
+/** The status lists no problem for a peer that is away as planned. */
+const adviseOn = (problem: DescribedProblem | undefined): Remedy =>
+  problem?.remedy ?? advise('inspect', 'see the cause', upstart`status`)
 
 /** @param consequence a clause that follows "cannot be reached" */
 export function findUnreachable(status: Status, among: readonly PeerStatus[], consequence: string): Obstacle[] {
   const peers = among.filter((one) => one.missed && !isGone(one)).map(({ peer }) => peer)
   if (peers.length === 0) return []
   const text = `${namesIn(status, peers)} cannot be reached, ${consequence}`
-  const problem = status.fleetProblems?.find(
+  const problem = status.fleetProblems.find(
     ({ kind, subject }) => kind === 'unreachable' && peers.includes(subject.peer!)
   )
   const remedy = areOffAsAllowed(status, peers) ? switchOn(status, peers[0]!) : adviseOn(problem)
@@ -71,7 +60,7 @@ export function findUnreachable(status: Status, among: readonly PeerStatus[], co
 export function findOutage(status: Status, peer: PeerStatus, object: string): Obstacle | undefined {
   const found = peer.missed ? undefined : findCase(peer, object, peer.objects[object]!)
   if (found?.symptom !== 'down' && found?.symptom !== 'crashing') return undefined
-  const problem = status.fleetProblems?.find(
+  const problem = status.fleetProblems.find(
     ({ kind, subject }) => kind === 'unhealthy' && subject.peer === peer.peer && subject.object === object
   )
   const text = `${object} of ${nameOf(peer)} ${found.reason}`
@@ -106,9 +95,9 @@ export function findRosterObstacles(status: Status, needing: readonly PeerStatus
         ? found(`group ${group} has no roster, and so cannot give permits`)
         : []
     if (roster.lostMajority !== undefined) return warnOfLostMajority(status, group, roster.lostMajority)
-    if (roster.disputed === true)
+    if (roster.disputed)
       return found(`group ${group} has two rosters with number ${roster.number}, and so cannot give permits`)
-    const omitted = all.filter((peer) => !roster.members.includes(peer) || roster.excluded?.includes(peer) === true)
+    const omitted = all.filter((peer) => !roster.members.includes(peer) || roster.excluded.includes(peer))
     const text = `${namesIn(status, omitted)} cannot get a permit under roster ${roster.number} of group ${group}`
     return omitted.length === 0 ? [] : found(text, omitted)
   })

@@ -3,9 +3,6 @@ import { option, type RemedyOption, step, upstart } from '../../../../src/remedy
 import { isGone, listUnseenMembers } from '../report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../report/status.ts'
 
-/** Whether a peer is known to run a release up to 0.7.0, which also gives a scheduling function fewer facts. */
-export const predatesRollbackTurns = ({ release }: PeerStatus): boolean => /^0\.[1-7]\./.test(release ?? '')
-
 export const listRostersOf = ({ rosters }: Status, hosts: readonly PeerStatus[]): Status['rosters'] =>
   rosters.filter(({ members }) => hosts.some(({ peer }) => members.includes(peer)))
 
@@ -21,7 +18,7 @@ export function listAbsentMembers(status: Status, hosts: readonly PeerStatus[]):
 }
 
 /** A command that predicts the effect of `hasten` adds that order to a status from before it. */
-export const isTakingTurns = ({ takesTurns, ordered = [] }: LoggedUpgrade): boolean =>
+export const isTakingTurns = ({ takesTurns, ordered }: LoggedUpgrade): boolean =>
   takesTurns === true && !ordered.includes('hasten')
 
 export const skipTurns = (version: number): RemedyOption =>

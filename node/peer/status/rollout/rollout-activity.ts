@@ -8,7 +8,6 @@ import { formatSome } from '../../../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { isUnmetNeed, type WaitKind } from '../../../../src/wait-kinds.ts'
-import { readFetchedVersion } from '../earlier-releases.ts'
 import { findCase } from '../health/fleet-health.ts'
 import { describeLastSeen, isOffAsAllowed } from '../report/absent-hosts.ts'
 import {
@@ -47,6 +46,10 @@ const SYMPTOMS: Readonly<Record<Symptom, string>> = {
   failing: 'calls are failing',
   slow: 'calls are slow'
 }
+
+/** Returns the version whose bundle a peer is fetching. It is NaN if the peer's disk or the upload hours explain the wait. */
+export const readFetchedVersion = (reason: string): number =>
+  Number(/^fetches the bundle of version (\d+): \d+ of \d+ pieces$/.exec(reason)?.[1])
 
 const PHASES: Readonly<Record<Exclude<PhaseName, 'idle' | 'waiting'>, string>> = {
   fetching: 'downloading the new version',
@@ -175,7 +178,7 @@ export class Activities {
       object === '' && !peer.missed
         ? { state: 'done', text: 'hosts no service' }
         : this.of(peer, object, wanted?.version ?? 0)
-    const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
+    const text = peer.leaving ? `${activity.text}; it is leaving the fleet` : activity.text
     if (activity.state === 'failed' || !this.#hasHostFault(peer)) return { ...activity, text }
     return { state: 'failed', text: `${text}; its host has a problem` }
   }
@@ -188,11 +191,11 @@ export class Activities {
 
   #hasHostFault(peer: PeerStatus): boolean {
     if (isOffAsAllowed(peer)) return false
-    const { faults = [] } = peer
+    const { faults } = peer
     // The activity already names a wait for a task or for a database, and neither is a fault of the host.
     const ofHost = faults.filter(({ kind }) => kind !== 'task' && kind !== 'open-database')
     if (ofHost.length === 0) return false
-    const unreachable = listUnreachable(this.#status, this.#status.fleetProblems ?? [])
+    const unreachable = listUnreachable(this.#status, this.#status.fleetProblems)
     return ofHost.some(({ kind, fields }) => !isEchoOfOutage(kind, fields?.['id'], unreachable))
   }
 
@@ -219,12 +222,12 @@ export class Activities {
   /** A planned stop is not a fault, unless the fleet has a problem that names the peer, such as a turn that takes too long. */
   #findPlannedStop({ peer, turn }: PeerStatus, object: string): string | undefined {
     if (turn === undefined || turn.stage === 'waiting' || (turn.order?.object ?? object) !== object) return undefined
-    const isFaulty = this.#status.concerns?.some(({ grade, peers }) => grade !== 'asks' && peers.includes(peer))
+    const isFaulty = this.#status.concerns.some(({ grade, peers }) => grade !== 'asks' && peers.includes(peer))
     return isFaulty === true || turn.hasFailed ? undefined : `taking its turn for a planned ${turn.purpose}`
   }
 
   #findFault(peer: PeerStatus, object: string, record: ObjectRecord): string | undefined {
-    const { log, halts = [] } = this.#status
+    const { log, halts } = this.#status
     const symptom = findCase(peer, object, record)?.symptom
     if (symptom !== undefined) return SYMPTOMS[symptom]
     if (record.why?.kind === 'killed') return 'its old server was killed at the stop'
@@ -272,7 +275,7 @@ export class Activities {
     if (awaited.length > 0) return `waiting for the results of ${this.#names(awaited)}`
     if (until === undefined) return 'waiting for the list of peers to settle'
     // Until the first set of peers has upgraded, only its members wait for a time. All other peers wait for those members.
-    const steps = this.#status.rollouts?.find((one) => one.object === object)?.steps ?? []
+    const steps = this.#status.rollouts.find((one) => one.object === object)?.steps ?? []
     const first = steps.find(({ peers }) => peers !== null)
     const isChosen = first !== undefined && first.state !== 'done'
     return isChosen ? 'chosen to upgrade first' : 'waiting for the soak to end'

@@ -13,7 +13,7 @@ import { hasBegun } from '../../../../src/overlay/protocol/turn.ts'
 import { abortOf } from '../../../../src/overlay/rollout/objects/aborts.ts'
 import { isMisplaced } from '../../../../src/overlay/rollout/objects/misplacement.ts'
 import { propertiesOf } from '../../../../src/wait-kinds.ts'
-import { hostsService, isCatchingUp, isStayingReady, waitOf, waitsIn } from '../report/peer-status.ts'
+import { hostsService, isCatchingUp, isStayingReady, waitOf } from '../report/peer-status.ts'
 import { type ObjectTally, RolloutTimeline, type Tally, type VersionTally } from './rollout-timeline.ts'
 
 /** The number of samples to keep, and the window over which the rate is computed. */
@@ -117,7 +117,7 @@ export class RolloutProgress {
       .filter((record) => !this.#isUnreachable(record.peer))
       // A restart or a patch is no part of a roll-out.
       .filter((record) => !hasBegun(peer.annexOf(record.peer).turn))
-      .map(({ peer: id, objects }) => ({ ...objects[object]!, objects, ...waitsIn(peer.annexOf(id)) }))
+      .map(({ peer: id, objects }) => ({ ...objects[object]!, objects, waits: peer.annexOf(id).waits ?? {} }))
       .filter((one) => one.version === newest?.version)
       .filter((one) => one.phase === 'activating' || isCatchingUp(one) || isStayingReady(one))
     const finished = Math.max(0, run - unfinished.length)

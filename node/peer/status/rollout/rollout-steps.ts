@@ -72,7 +72,7 @@ export function rolloutSteps(
       return { ...step, members, minimumCalls: cohort?.minimumCalls ?? 0 }
     })
     const steps = place(selectApplicable(stages, reports), reports, { known: peers, run })
-    const halt = status.halts?.find((one) => one.object === object && one.version === version)
+    const halt = status.halts.find((one) => one.object === object && one.version === version)
     // A guard halts the roll-out as soon as its evidence is known, even if the peers are still waiting for something else.
     const halted = (step: RolloutStep): RolloutStep =>
       halt !== undefined && step.state === 'now' ? { ...step, state: 'halted', reason: halt.text, dueAt: null } : step

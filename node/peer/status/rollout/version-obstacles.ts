@@ -16,15 +16,7 @@ import type { DescribedProblem } from '../problems/problem.ts'
 import { needsFinish } from '../remedies/server-rollback.ts'
 import { findAbortBefore, leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
 import { goesOnWithoutOffline, isOffAsAllowed } from '../report/absent-hosts.ts'
-import {
-  findMiscountedService,
-  hasCoupledServices,
-  isGone,
-  isStranded,
-  listAbsentVoters,
-  nameOf,
-  namesIn
-} from '../report/peer-status.ts'
+import { isGone, isStranded, listAbsentVoters, namesIn } from '../report/peer-status.ts'
 import type { PauseStatus, PeerStatus, Status } from '../report/status.ts'
 import { type Installation, isHeldBy, liftCommand } from './installations.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
@@ -72,10 +64,10 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
   )
   const behind = new Set(awaited.map(({ peer }) => peer))
   const members = status.peers.filter(({ group }) => group !== null && groups.has(group))
-  const conditional = pending.filter(({ upgrade }) => upgrade.ordered?.includes('hasten') !== true)
+  const conditional = pending.filter(({ upgrade }) => !upgrade.ordered.includes('hasten'))
   const unapproved = conditional.filter((one) => {
     const when = scheduleOf(one)?.when
-    return one.upgrade.ordered?.includes('approve') !== true && when !== undefined && needsApproval(when, one.classes)
+    return !one.upgrade.ordered.includes('approve') && when !== undefined && needsApproval(when, one.classes)
   })
   const labels = status.peers.filter((one) => !isGone(one)).map(withPeerLabel)
   return [
@@ -104,7 +96,6 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
     ...findBlockedTurns(status, pending),
-    ...findMiscounts(status, rolling),
     ...findAbsentVoters(status, members),
     ...findUnreachable(status, members, 'which counts as down in a group that upgrades member by member'),
     ...findUnreachable(
@@ -128,19 +119,11 @@ function findBlockedTurns(status: Status, pending: readonly Installation[]): Obs
   })
 }
 
-const UPDATE_PEERS = advise('repair', 'update the peers', upstart`host update`)
-
 /** Finds the peers that an earlier abort keeps from a version, although that abort does not stop the version itself (SPEC L11). */
 function findPassedAborts(status: Status, pending: readonly Installation[]): Obstacle[] {
-  const [first] = listAborted(status)
-  if (first === undefined) return []
+  if (listAborted(status).length === 0) return []
   return [...Map.groupBy(pending, ({ upgrade }) => upgrade)].flatMap(([upgrade, some]): Obstacle[] => {
     const { version } = upgrade
-    const earlier = first.version < version ? peersOf(some.filter(({ peer }) => hasCoupledServices(peer))) : []
-    if (earlier.length > 0) {
-      const text = `the abort of version ${first.version} also stops version ${version} on ${namesIn(status, earlier)}, where an earlier release of upstart-peer runs`
-      return [{ kind: 'earlier-release', text, peers: earlier, remedy: UPDATE_PEERS }]
-    }
     const aborted = findAbortBefore(status, upgrade)?.version ?? 0
     const peers = peersOf(some.filter(({ peer, object }) => (peer.objects[object]?.version || aborted) < aborted))
     if (peers.length === 0) return []
@@ -149,23 +132,11 @@ function findPassedAborts(status: Status, pending: readonly Installation[]): Obs
   })
 }
 
-/** Finds the peers of earlier releases that wait for a permit because another member does not host one of the services. */
-function findMiscounts(status: Status, rolling: readonly Installation[]): Obstacle[] {
-  return rolling.flatMap(({ peer, object }): Obstacle[] => {
-    const { kind, peers: awaited = [] } = peer.objects[object]?.why ?? {}
-    const members = kind === 'permit' ? status.peers.filter((one) => awaited.includes(one.peer)) : []
-    const member = members.find((one) => findMiscountedService(peer, one) !== undefined)
-    if (member === undefined) return []
-    const text = `an earlier release of upstart-peer on ${nameOf(peer)} counts ${nameOf(member)} as down, because that host does not run ${findMiscountedService(peer, member)}`
-    return [{ kind: 'earlier-release', text, peers: [peer.peer], remedy: UPDATE_PEERS }]
-  })
-}
-
 /** A peer that has just started knows few records, so an absent member counts only once the status lists a problem for it. */
 function findAbsentVoters(status: Status, members: readonly PeerStatus[]): Obstacle[] {
   const queried = members.find(({ self }) => self)
   const absent = queried === undefined ? [] : listAbsentVoters(status, queried)
-  const problem = status.fleetProblems?.find(({ kind, subject }) =>
+  const problem = status.fleetProblems.find(({ kind, subject }) =>
     kind === 'alone' ? absent.length > 0 : kind === 'unreachable' && absent.includes(subject.peer!)
   )
   return problem === undefined ? [] : [describeProblem(status, problem)]
@@ -242,16 +213,15 @@ function findFailures(status: Status, pending: readonly Installation[], members:
     if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)
     if (!ofObject.some(({ upgrade }) => upgrade.version === version)) return false
     if (HASTENED.has(kind))
-      return ofObject.some(({ upgrade }) => upgrade.version === version && upgrade.ordered?.includes('hasten') !== true)
+      return ofObject.some(({ upgrade }) => upgrade.version === version && !upgrade.ordered.includes('hasten'))
     // The outcome of an attempt is not certain until the peer has returned to its version.
     const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>
       peers.includes(peer) && (objects[object]?.target === 0 || isStranded(objects[object]))
     if (FAILURES.has(kind)) return peers.length === 0 || ofObject.some(hasGivenUp)
-    if (kind === 'unhealthy')
-      return (status.halts ?? []).some((one) => one.object === object && one.version === version)
+    if (kind === 'unhealthy') return status.halts.some((one) => one.object === object && one.version === version)
     // Labels and rosters are derived from the schedule instead.
     return kind === 'held' ? facts['wait'] !== 'label' && facts['wait'] !== 'permit' : STOPPING.has(kind)
   }
-  const found = (status.fleetProblems ?? []).filter(stops).map((one) => describeProblem(status, one))
+  const found = status.fleetProblems.filter(stops).map((one) => describeProblem(status, one))
   return [...new Map(found.map((one) => [one.text, one])).values()]
 }

@@ -14,7 +14,6 @@ import { awaitsRepair, awaitsReplacement } from '../remedies/repairs.ts'
 import { findNewestOf } from '../remedies/version-remedies.ts'
 import {
   findHiddenWait,
-  findMiscountedService,
   hostsService,
   isCatchingUp,
   isDown,
@@ -60,11 +59,11 @@ const isFailing = (record: ObjectRecord): boolean =>
   record.crashes !== undefined || record.why?.kind === 'killed' || (isDown(record) && reportsTrouble(record))
 
 /**
- * Returns the members that stand between an upgrade and its permit. Releases up to 0.5.0 do not publish them, and a full annex omits
- * them. Such a peer is assumed to wait for every member that does not serve steadily.
+ * Returns the members that stand between an upgrade and its permit. If a full annex omits them, the peer is assumed
+ * to wait for every member that does not serve steadily.
  */
 function findAwaitedByUpgrade(status: Status, peer: PeerStatus, object: string): AwaitedMembers {
-  const published = peer.waits?.[object]?.awaits
+  const published = peer.waits[object]?.awaits
   if (published !== undefined) return published
   const { serving, crashes, version, target } = peer.objects[object]!
   // The record of a healthy member names the others as soon as it asks.
@@ -148,7 +147,7 @@ export class WaitGraph {
 
   /** Returns a problem that keeps a peer from going on. @param object the only object that matters */
   findProblem(peer: string, object?: string): DescribedProblem | undefined {
-    return this.#status.fleetProblems?.find(({ kind, subject, severity }) => {
+    return this.#status.fleetProblems.find(({ kind, subject, severity }) => {
       if (subject.peer !== peer) return false
       const about = kind === 'held' ? subject.name : subject.object
       return (BLOCKING.has(kind) || (kind === 'disk' && severity === 'bad')) && (about ?? object) === (object ?? about)
@@ -248,7 +247,7 @@ export class WaitGraph {
   }
 
   #staysHalted(object: string, version: number): boolean {
-    const { halts = [], peers, log } = this.#status
+    const { halts, peers, log } = this.#status
     const lasting = halts.filter(
       (halt) => halt.cause !== 'unhealthy' || !halt.peers.every((id) => this.#isExcused(id, halt.object))
     )
@@ -259,7 +258,6 @@ export class WaitGraph {
   #findMissingService(peer: PeerStatus, object: string, id: string): Blocker | undefined {
     const member = this.#peers.get(id)
     if (member === undefined) return undefined
-    if (findMiscountedService(peer, member) !== undefined) return { peer: peer.peer, object }
     const missing = Object.entries(member.objects).find(([name, { version, phase }]) => {
       if (name === object || version > 0 || !hostsService(member, name)) return false
       if (!peer.objects[name]?.version || findNewestOf(this.#status, name)?.application !== undefined) return false

@@ -3,7 +3,7 @@
  * that lacks them. A dropped one is deleted only when it can have no further effect, so it does no harm if it is offered again.
  */
 import type { Refusal } from '../../../errors.ts'
-import { refuseIfEarlierAreFull, refuseIfFull } from '../../../statements/directive-room.ts'
+import { refuseIfFull } from '../../../statements/directive-room.ts'
 import { type Directive, hostRemovalOf, MAX_DIRECTIVES, removedBy, runOrderOf } from '../../../statements/statement.ts'
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
@@ -12,7 +12,7 @@ import { type Annex, abbreviateHash, type DocumentListing, listPassedOn } from '
 import type { Trusted } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
-import { AnnexDocuments, type DocumentSource } from './annex-documents.ts'
+import { AnnexDocuments } from './annex-documents.ts'
 import { type DirectiveNeed, judgeDirectives } from './directive-needs.ts'
 
 /** How long a first installation waits for the next of the directives that other peers list. Their lists are not verified. */
@@ -21,8 +21,6 @@ const PATIENCE_MS = 30_000
 /** The number of settled or unmatched directives that stay on the disk, for the history and in case their subject arrives. */
 export const MAX_SPARE_DIRECTIVES = 64
 
-const listEarlier = (annexes: readonly Annex[]): Annex[] =>
-  annexes.filter(({ dropsDirectives }) => dropsDirectives !== true)
 const collectListed = (annexes: readonly Annex[]): Set<string> =>
   new Set(annexes.flatMap(({ directives }) => listPassedOn(directives)))
 
@@ -31,7 +29,7 @@ export class Directives extends AnnexDocuments<Directive> {
   isBehind = false
   /** The abbreviated hashes that other peers list. Each change creates a new set. */
   listedByOthers: ReadonlySet<string> = new Set()
-  /** The directives that are active, or that a peer of an earlier release needs, oldest first. Some may have lapsed. */
+  /** The directives that are active, oldest first. Some may have lapsed. */
   inForce: readonly Directive[] = []
   readonly #view: View
   readonly #findLedger: () => RunLedger | undefined
@@ -108,9 +106,8 @@ export class Directives extends AnnexDocuments<Directive> {
       this.context.report('conditions')
     }
     const needs = this.#judge(others)
-    const forEarlier = this.#collectEarlierNeeds(listEarlier(others))
     const { all } = this
-    this.inForce = all.filter((one) => needs.get(one) === 'active' || forEarlier.has(abbreviateHash(one)))
+    this.inForce = all.filter((one) => needs.get(one) === 'active')
     const spare = all.filter((one) => needs.get(one) !== 'dormant' && !this.inForce.includes(one))
     // A directive that another peer lists would only be fetched again.
     for (const one of spare.slice(0, -MAX_SPARE_DIRECTIVES)) if (!listed.has(abbreviateHash(one))) this.evict(one)
@@ -118,24 +115,8 @@ export class Directives extends AnnexDocuments<Directive> {
 
   #judge(others: readonly Annex[]): Map<Directive, DirectiveNeed> {
     const { context, all } = this
-    if (context.annex.dropsDirectives !== true) return new Map(all.map((one) => [one, 'active']))
     const live = new Set([context.annex, ...others].flatMap(({ runs }) => runs?.live?.map(({ run }) => run) ?? []))
     return judgeDirectives(all, { context, view: this.#view, ledger: this.#findLedger(), live })
-  }
-
-  /** An earlier release offers its directives until this peer lists them, and learns only from a directive that a run is overridden. */
-  #collectEarlierNeeds(earlier: readonly Annex[]): Set<string> {
-    const needed = collectListed(earlier)
-    if (earlier.length === 0) return needed
-    const ledger = this.#findLedger()
-    const mayBlock = (id: string): boolean => {
-      const run = ledger?.get(id)
-      if (run === undefined || ledger!.isSettled(run)) return false
-      return run.sequence === 0 || needed.has(abbreviateHash({ hash: id }))
-    }
-    for (const one of this.all)
-      if (runOrderOf(one.body)?.overrides.some(mayBlock) === true) needed.add(abbreviateHash(one))
-    return needed
   }
 
   /**
@@ -162,16 +143,14 @@ export class Directives extends AnnexDocuments<Directive> {
     }
   }
 
-  /** Lapsed directives do not count, because a peer that has joined since lacks them. What another peer has accepted spreads regardless of earlier releases. */
-  protected makeRoom({ body }: Directive, source: DocumentSource): Refusal | undefined {
+  /** Lapsed directives do not count, because a peer that has joined since lacks them. */
+  protected makeRoom({ body }: Directive): Refusal | undefined {
     const others = this.listOthers()
-    const earlier = source === 'operator' ? listEarlier(others).map(({ name, peer }) => name ?? peer) : []
-    const passedOn = this.listNeeded().map((one) => one.body)
     const overridden = runOrderOf(body)?.overrides ?? []
     const staying = [...this.#judge(others)]
       .filter(([one, need]) => need === 'active' && !one.isLapsed)
       .filter(([one]) => !overridden.includes(runIdOf(one)))
       .map(([one]) => one.body)
-    return refuseIfEarlierAreFull(earlier, passedOn, body) ?? refuseIfFull(staying, body)
+    return refuseIfFull(staying, body)
   }
 }

@@ -164,25 +164,9 @@ describe('the bundles of a large application', function () {
     await assertInstalls(moduleOf(6), 'b')
   })
 
-  it('U36: a host of release 0.5.0 gets no rollback that it could not install', async () => {
-    app.write({ [FILE]: SETTINGS })
-    peer.release = '0.5.0'
-    await assert.rejects(deploy('e'), { name: 'PeerTooOld', message: /rollback to version 6 needs .*--no-undo/ })
-    peer.release = '0.6.0'
-  })
-
   it('U36: a release brings all of its files if no reachable peer has the bundle that held them', async () => {
     delete status.log[0]!.available
     assert.deepEqual(await deploy('f'), { isSmall: false, files: [], rollback: [] })
-  })
-
-  it('U36: with a host of release 0.5.0, a bundle contains the release and its rollback', async () => {
-    peer.release = '0.5.0'
-    assert.deepEqual(await deploy('g'), { isSmall: false, files: [], rollback: [] })
-    assert.ok(files.at(-1)!.bundleLength < 1.5 * PACKAGE.length)
-    await undo()
-    removeDirectory(bundleOf(7))
-    await assertInstalls(moduleOf(9), 'f')
   })
 
   it('U36: a release takes no files from a forgotten bundle, so the peers can delete it after the next one', async () => {

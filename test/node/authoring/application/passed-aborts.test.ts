@@ -22,7 +22,7 @@ function withFaultyShelf(kind: 'install' | 'class' = 'install', releases = {}) {
 
 function check(hosts: ServiceHosts, object: string): string[] {
   const status = hosts.status()
-  return checkPassedAborts(status, object, status.peers)
+  return checkPassedAborts(status, object)
 }
 
 const listAbortProblems = (hosts: ServiceHosts) =>
@@ -118,17 +118,5 @@ describe('an abort in a fleet with several services (SPEC L11)', () => {
     assert.equal(check(hosts, 'Mail').length, 1)
     hosts.ship('Mail')
     assert.throws(() => check(hosts, 'Mail'), { code: 'StaleParent' })
-  })
-
-  it('U34: a host of release 0.5.0 makes deploy refuse to pass it, and the forecast names that host', () => {
-    const { hosts, faulty } = withFaultyShelf('install', { 'peer-b': '0.5.0+ed1b6303' })
-    hosts.abort(faulty)
-    assert.deepEqual(check(hosts, 'Shelf'), [])
-    assert.throws(() => check(hosts, 'Mail'), { code: 'PeerTooOld', message: /host update.*deploy --service Shelf/ })
-    hosts.ship('Mail', { when: manual() })
-    const { text, remedy } = forecast(hosts.status(), '4')
-    assert.match(text, /the abort of version 3 also stops version 4 on .*peer-b/)
-    assert.deepEqual(commandsOf(remedy), ['host update'])
-    assert.throws(() => check(hosts, 'Shelf'), { code: 'PeerTooOld' })
   })
 })

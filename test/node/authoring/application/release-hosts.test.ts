@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import {
-  checkPeerReleases,
   chooseHosts,
   listArchitectures,
   scheduleRelease
@@ -46,20 +45,6 @@ describe('the hosts of a release', () => {
     assert.deepEqual(choose('one', peer('a', HOLDER), left).labels, { 'upstart.peer': 'id-a' })
   })
 
-  it('U30: it refuses peers before 0.5.0, but only those that would run the service', () => {
-    const older = [peer('b', { release: '0.4.0+538c682e' }), peer('c', { release: null })]
-    checkPeerReleases(choose('one', peer('a', LABELLED), ...older))
-    checkPeerReleases(choose('each', peer('a', { release: '0.10.0' }), peer('b', { release: '1.0.0' })))
-    assert.throws(() => checkPeerReleases(choose('each', peer('a'), ...older)), {
-      name: 'Usage',
-      kind: 'PeerTooOld',
-      message: /0\.5\.0 or newer on b \S+ \(0\.4\.0\), c \S+ \(release not known\); .*upstart host update$/
-    })
-    assert.throws(() => checkPeerReleases(choose('each', peer('a'), older[1]!)), {
-      message: /not known which release runs on c \S+; run the command again in a moment/
-    })
-  })
-
   it('only the CPUs of those peers count', () => {
     const peers = [peer('a', { architecture: 'arm64', ...LABELLED }), peer('b', { architecture: 'x64' })]
     assert.deepEqual(listArchitectures(choose('one', ...peers)), ['arm64'])
@@ -84,12 +69,6 @@ describe('the hosts of a release', () => {
     assert.deepEqual([kindsFor(), kindsFor('schedule: immediately')], [['guard'], ['guard']])
     const rolling = 'schedule: { when: immediately, constraints: [{ rolling: { by: group, unavailable: 1 } }] }'
     assert.deepEqual(kindsFor(rolling), ['rolling'])
-  })
-
-  it('S53: an offline host whose release is not known holds no release back', () => {
-    const silent = peer('b', { release: null, missed: true })
-    checkPeerReleases(choose('each', peer('a'), silent))
-    assert.throws(() => checkPeerReleases(choose('each', silent)), { message: /not known which release runs on b/ })
   })
 
   const TILLS = '{ label: role=till }'

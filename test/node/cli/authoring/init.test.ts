@@ -252,6 +252,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
       version: 1,
       run: 1,
       well: 0,
+      unreachable: 0,
       failed: 0,
       restarts: 9,
       failing: 0,
@@ -275,7 +276,9 @@ export default ({ to, future, new: next }: TransformContext): void => {
     ]
     try {
       for (const [at, [what, more, objects, replaces, notes]] of states.entries()) {
-        const peers = [{ ...before.peers[0]!, objects }]
+        const peers = [
+          { ...before.peers[0]!, objects, waits: { Cart: { kind: 'adoption', hasFailed: true as const } } }
+        ]
         fleet.status = { ...before, log: [{ ...one, hash: first!, aborted: false }], health: versions(more), peers }
         const next = await json(`init state${at} --running`)
         assert.deepEqual(next.replaces, replaces, what)

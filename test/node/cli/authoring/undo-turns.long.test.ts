@@ -3,9 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { announceTurns, planTurns } from '../../../../node/cli/authoring/undo-turns.ts'
 import { createPeer, type RunningPeer } from '../../../../node/index.ts'
-import { openUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { startHere } from '../../../harness/embedded-peers.ts'
 import { allAt, until } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -89,22 +87,12 @@ describe('the rollback of a version with its own scheduling function', function 
     await until('a runs version 3', () => shown().version === 3, BOUND_MS, shown)
   })
 
-  it('goes at once with --no-turns, and asks first if a peer of an earlier release would', async () => {
+  it('goes at once with --no-turns', async () => {
     await upgradeAndLoseB()
-    const before = a.status()
     const refused = await inProcess(directory, 'undo --no-turns --sign author'.split(' '), 'upstart')
     assert.match(refused.error, /UnderThreshold: .*operator key/)
     assert.equal(a.status().head.version, 2)
     assert.match(await upstart('undo --no-turns --sign author --sign operator'), /takes no turns/)
     await until('a runs version 3', () => shown().version === 3, BOUND_MS, shown)
-
-    await using undone = await openUpgradeFile(join(directory, 'v2.upgrade'))
-    await using rollback = await openUpgradeFile(join(directory, 'undo-2.upgrade'))
-    const peers = before.peers.map((one) => (one.self ? one : { ...one, missed: false, release: '0.7.0' }))
-    const plan = planTurns({ ...before, peers, rosters: [] }, undone.envelope, rollback.envelope.content, true)!
-    let said = ''
-    const terminal = { out: () => assert.fail(), error: (text: string) => (said += text), ask: async () => 'no' }
-    await assert.rejects(announceTurns(plan, terminal, { name: undefined }), /was not signed.*upstart undo --no-turns/)
-    assert.match(said, /best effort[\s\S]*an earlier release of upstart-peer on b/)
   })
 })

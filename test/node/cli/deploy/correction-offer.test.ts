@@ -1,11 +1,11 @@
 /** A good release that is in the way of the next one: what the status advises, and what `deploy` offers (SPEC C61). */
+
 import assert from 'node:assert/strict'
 import { offerCorrection } from '../../../../node/cli/deploy/release/correction-offer.ts'
-import { withProblems } from '../../../../node/peer/status/problems/earlier-releases.ts'
 import { leaveVersion } from '../../../../node/peer/status/remedies/version-remedies.ts'
 import type { LoggedUpgrade, Status } from '../../../../node/peer/status/report/status.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
-import { FakeFleet } from '../fake-fleet.ts'
+import { assessed, FakeFleet } from '../fake-fleet.ts'
 
 const WELL = { calls: 500, failed: 0 }
 const FAILING = { calls: 50, failed: 50 }
@@ -29,7 +29,7 @@ function halted({ isOutage = false, migrates = false }): Status {
   const cause = isOutage ? 'shared-errors' : 'errors'
   const halt = { object: 'IntSet', version: 2, cause, blamesVersion: false, text: '', waiting: 1 } as const
   const log = [release, { ...release, ...head, ...(migrates && { migrateOnce: run }) }]
-  return withProblems({ ...status, head, log, peers, pauses: [], halts: [{ ...halt, peers: [status.peer] }] })
+  return assessed({ ...status, head, log, peers, pauses: [], halts: [{ ...halt, peers: [status.peer] }] })
 }
 
 const adviceOf = ({ concerns }: Status): string => concerns!.find(({ version }) => version === 2)!.fix

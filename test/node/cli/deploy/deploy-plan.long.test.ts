@@ -35,18 +35,17 @@ describe('the plan of a deployment', function () {
   })
   after(() => fleet.close())
 
-  function peerAt(name: string, version: number, repairsInTurn = true): PeerStatus {
+  function peerAt(name: string, version: number): PeerStatus {
     const record = { version, entry: chain[version - 1]?.hash.slice(0, 12) ?? '' }
     return {
       peer: name,
       name,
       self: name === 'a',
-      repairsInTurn,
-      release: repairsInTurn ? '0.4.0' : '0.3.0',
       objects: { Db: record, Web: record }
     } as never
   }
-  const plan = (version: number, ...peers: PeerStatus[]) => planWith(version, { status: { peers, log: [] } })
+  const plan = (version: number, ...peers: PeerStatus[]) =>
+    planWith(version, { status: { peers, log: [], fleetProblems: [] } })
   const planWith = (version: number, more: Pick<PlanInput, 'status'> & Partial<PlanInput>) =>
     planDeployment({
       ...{ chain: chain.slice(0, version), rivals: [], hasRollback: false, ...more },
@@ -56,8 +55,8 @@ describe('the plan of a deployment', function () {
       }
     })
 
-  it('a corrected hook restarts only the member of an earlier release', async () => {
-    const [db] = await plan(2, peerAt('a', 1), peerAt('old', 1, false), peerAt('empty', 0))
+  it('a corrected hook restarts no member', async () => {
+    const [db] = await plan(2, peerAt('a', 1), peerAt('empty', 0))
     assert.deepEqual(
       db!.members.map(({ peers, from, restarts, triedHooks }) => [
         peers.map(({ name }) => name),
@@ -67,7 +66,6 @@ describe('the plan of a deployment', function () {
       ]),
       [
         [['a'], 1, false, ['ready']],
-        [['old'], 1, true, []],
         [['empty'], null, false, ['ready']]
       ]
     )

@@ -3,7 +3,7 @@ import { warnOfMissingSandbox } from '../../../../node/cli/deploy/sandbox-warnin
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 
-const HOST = { peer: 'peer-a', name: 'a', release: '0.10.0', isUnconfined: true, objects: { Notes: { version: 1 } } }
+const HOST = { peer: 'peer-a', name: 'a', isUnconfined: true, objects: { Notes: { version: 1 } } }
 
 function warn(host: object, release: object = {}): string {
   const classes = [{ from: 'Notes', to: 'Notes', application: { data: ['notes.db'] }, ...release }]
@@ -14,9 +14,7 @@ function warn(host: object, release: object = {}): string {
 describe('L55: the warning of "deploy" about hosts without a sandbox', () => {
   it('promises a comparison only where one will run', () => {
     assert.match(warn({}), /is compared while requests wait.*bubblewrap/)
-    const earlier = warn({ release: '0.9.0' })
-    assert.match(earlier, /does not notice if "migrate" destroys data.*upstart host update/)
-    for (const text of [earlier, warn({}, { application: { data: [] } })]) assert.doesNotMatch(text, /is compared/)
+    assert.doesNotMatch(warn({}, { application: { data: [] } }), /is compared/)
   })
 
   it('leaves out the hosts and the releases that lose no check', () => {

@@ -89,7 +89,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
       /upstart leave two00001$/,
       'it is on no roster, so it cannot be excluded'
     )
-    own.rosters = [{ group: 'g', number: 1, members: [ONE, TWO, HUB] }]
+    own.rosters = [{ group: 'g', number: 1, members: [ONE, TWO, HUB], disputed: false, excluded: [] }]
     const [member] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
     assert.equal(member?.text, `cannot be reached: ${unreached.text}`)
     assert.match(formatRemedy(member!.remedy), /: upstart exclude two00001 --group g$/)
@@ -98,7 +98,9 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
   it('J12: a roster member that a permit waits for, and of which no peer has a record, has never been seen', () => {
     const waiting = { phase: 'waiting', reason: 'any words', why: { kind: 'permit', peers: [TWO] } }
     const status = statusOf(HUB, [ONE], { [HUB]: {}, [ONE]: { objects: { Cart: waiting } as never } })
-    const [never] = unreachedMembers([{ ...status, rosters: [{ group: 'g', number: 1, members: [HUB, ONE, TWO] }] }])
+    const [never] = unreachedMembers([
+      { ...status, rosters: [{ group: 'g', number: 1, members: [HUB, ONE, TWO], disputed: false, excluded: [] }] }
+    ])
     assert.deepEqual([never?.peer, never?.cause], [TWO, 'never-seen'])
     assert.match(formatRemedy(never!.remedy), new RegExp(`upstart exclude ${TWO} --group g$`))
   })

@@ -45,7 +45,9 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     const shared = { ...model, objects, group: 'shop' }
     fleet.status.peers = [...'abc'].map((name) => ({ ...shared, name, peer: idOf(name), self: name === 'a' }))
     fleet.status.peer = idOf('a')
-    fleet.status.rosters = [{ group: 'shop', number: 2, members: [...members].map(idOf), excluded: [] }]
+    fleet.status.rosters = [
+      { group: 'shop', number: 2, members: [...members].map(idOf), excluded: [], disputed: false }
+    ]
     settle()
     const hosts = [...members].map((name) => ({ name, group: 'shop', address: addressOf(name), ssh: name }))
     await (await FleetContext.read(context.path('upstart-fleet.yaml'))).saveHosts(...hosts)

@@ -1,13 +1,13 @@
 /** What `upstart status` says without `--verbose` about a fleet of three, and whether that fleet continues by itself. */
+
 import assert from 'node:assert/strict'
 import { statusText } from '../../../../node/cli/monitoring/status-text.ts'
-import { withProblems, withRemedies } from '../../../../node/peer/status/problems/earlier-releases.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { forecastFields } from '../../../../node/peer/status/rollout/forecast.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { loadPageText } from '../../peer/dashboard/page-text.ts'
 import { assertRunnable } from '../command-parser.ts'
-import { FakeFleet, MEMBERS } from '../fake-fleet.ts'
+import { assessed, FakeFleet, MEMBERS } from '../fake-fleet.ts'
 
 const IDS = [...MEMBERS, '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq']
 const FINDING =
@@ -38,7 +38,13 @@ function fleetOf(...records: Partial<ObjectRecord>[]): Status {
   const tally = Object.assign(status.tally.objects[0]!, { peers: peers.length })
   for (const one of tally.versions)
     one.run = peers.filter(({ objects }) => objects.IntSet.version === one.version).length
-  return { ...status, head, peers, pauses: [], rosters: [{ group: 'g', number: 1, members: IDS }] }
+  return {
+    ...status,
+    head,
+    peers,
+    pauses: [],
+    rosters: [{ group: 'g', number: 1, members: IDS, disputed: false, excluded: [] }]
+  }
 }
 
 describe('the summary of the status', () => {
@@ -51,38 +57,30 @@ describe('the summary of the status', () => {
     const steps = (['halted', 'next', 'next'] as const).map((state) => ({
       state,
       text: 'a step',
+      title: 'a step',
+      constraints: [],
       peers: null,
       reason: FINDING,
       dueAt: null
     }))
     status.rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps }]
-    const text = statusText(withProblems(status), { columns: 100 })
+    const text = statusText(assessed(status), { columns: 100 })
     const lines = text.split('\n')
     assert.ok(lines.length <= 30 && lines.every((line) => line.length <= 100), text)
     assert.equal(text.split('3 of 40 rows').length, 2, text)
     assert.match(text, /^1 thing needs you.*\nBAD .*upstart findings shop-1\n.*steps to version 2\n.*\nPEER /s)
     assert.doesNotMatch(text, /rolled back/)
-    assertRunnable(withProblems(status).concerns![0]!.remedy!)
+    assertRunnable(assessed(status).concerns![0]!.remedy!)
   })
 
   it('a roll-out that has not begun looks neither finished nor like an outage', async () => {
-    const status = withRemedies(fleetOf(waits('at'), waits('at'), waits('at')))
+    const status = assessed(fleetOf(waits('at'), waits('at'), waits('at')))
     assert.match(
       statusText(status),
       /^nothing needs you: version 2 is not installed yet; 3 peers still run version 1\n/
     )
     const page = (await loadPageText())(status)
     assert.match(page, /^Version 2 is not installed yet.*version 2: 0still on version 1: 3/)
-  })
-
-  it('J3: the status of a peer of 0.3.0 gets the remedies and the forecast of this release', () => {
-    const current = withProblems(fleetOf(FAILED, { phase: 'transforming' }))
-    const earlier = JSON.parse(
-      JSON.stringify(current, (key, value) => (key === 'remedy' ? undefined : key === 'fix' ? 'old advice' : value))
-    )
-    const { concerns, fleetProblems } = current
-    assert.ok(concerns!.length > 0)
-    assert.partialDeepStrictEqual(withRemedies(earlier), { concerns, fleetProblems, continuesByItself: true })
   })
 
   it('says that data is being migrated only if the version has a migration', () => {
@@ -127,12 +125,12 @@ describe('whether the fleet continues by itself', () => {
   ]
   for (const [what, expected, records] of rows)
     it(`it ${expected ? 'does' : 'does not'} if ${what}`, () => {
-      assert.equal(continuesByItself(withProblems(fleetOf(...records))), expected)
+      assert.equal(continuesByItself(assessed(fleetOf(...records))), expected)
     })
 
   it('the last record of an unreachable peer is no evidence of progress', () => {
     const status = fleetOf(waits('permit', 1), { phase: 'transforming' })
     status.peers[1]!.missed = true
-    assert.equal(continuesByItself(withProblems(status)), false)
+    assert.equal(continuesByItself(assessed(status)), false)
   })
 })

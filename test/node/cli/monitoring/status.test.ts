@@ -1,4 +1,5 @@
 /** What operators see of a roll-out and of one node, on a screen of 80 columns and as JSON. */
+
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -13,7 +14,7 @@ import { headlineOf } from '../../../../node/peer/status/health/headline.ts'
 import type { PeerStatus, Status, VersionUsage } from '../../../../node/peer/status/report/status.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
 import { loadPageText } from '../../peer/dashboard/page-text.ts'
-import { ADDRESS, FakeFleet, MEMBERS } from '../fake-fleet.ts'
+import { ADDRESS, concernOf, FakeFleet, MEMBERS } from '../fake-fleet.ts'
 import { runUpstart } from '../run-upstart.ts'
 
 const [FIRST, SECOND] = MEMBERS as [string, string]
@@ -119,7 +120,7 @@ describe('status and explain', () => {
     assert.match(out, /^IntSet +1 +2 +- +-$/m)
     assert.match(out, /^IntSet: 3\.3 peers a minute; about 90s left at this rate$/m)
     const trouble = { kind: 'peer', grade: 'bad', text: 'a peer is down', cause: null, fix: 'start it' } as const
-    const concerns = [{ ...trouble, peers: [], object: null, version: null }]
+    const concerns = [concernOf(trouble)]
     assert.doesNotMatch(verboseText({ ...fleet.status, concerns }), /left at this rate/)
     assert.match(out, /2 peers, all known here/)
   })
@@ -237,19 +238,20 @@ describe('status and explain', () => {
     const [tally] = status.tally.objects
     status.tally.objects = [{ ...tally!, object: 'Audit', className: 'Audit' }, tally!]
     status.concerns = [
-      {
-        kind: 'version',
-        grade: 'bad',
-        text: 'it fails',
-        cause: null,
-        fix: 'undo',
-        peers: [],
-        object: 'IntSet',
-        version: 2
-      }
+      concernOf({ kind: 'version', grade: 'bad', text: 'it fails', fix: 'undo', object: 'IntSet', version: 2 })
     ]
     const dueAt = new Date(Date.parse(status.at) + 90_000).toISOString()
-    const steps = [{ text: 'soak for 2m', state: 'now' as const, peers: null, reason: 'soaks', dueAt }]
+    const steps = [
+      {
+        text: 'soak for 2m',
+        title: 'soak for 2m',
+        constraints: [],
+        state: 'now' as const,
+        peers: null,
+        reason: 'soaks',
+        dueAt
+      }
+    ]
     status.rollouts = ['Audit', 'IntSet'].map((object) => ({ object, className: object, version: 2, steps }))
     const well = { calls: 100, failed: 1, p50Ms: 2, p99Ms: 8 }
     const peers = { object: 'IntSet', peers: 1, reporting: 1, served: 100, perSecond: 5 }
@@ -389,7 +391,7 @@ describe('status and explain', () => {
       addresses: ['/ip4/10.0.0.9/tcp/1']
     }
     fleet.status.peers = [first, waiting, lost]
-    fleet.status.rosters = [{ group: 'g', number: 4, members: [FIRST, SECOND, OTHER] }]
+    fleet.status.rosters = [{ group: 'g', number: 4, members: [FIRST, SECOND, OTHER], disputed: false, excluded: [] }]
     fleet.status.neighbours = [SECOND]
     const elsewhere = { ...structuredClone(fleet.status), peer: SECOND, neighbours: [FIRST] }
     const own = fleet.status

@@ -1,4 +1,5 @@
 /** Tests which outcome `upstart wait` derives from a status, and its exit codes. */
+
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -9,7 +10,7 @@ import { outcomeOf } from '../../../../node/peer/daemon/history/rollout-outcome.
 import type { LoggedUpgrade, Status } from '../../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
-import { ADDRESS, FakeFleet, MEMBERS } from '../fake-fleet.ts'
+import { ADDRESS, assessed, concernOf, FakeFleet, MEMBERS } from '../fake-fleet.ts'
 import { runUpstart } from '../run-upstart.ts'
 
 const hashOf = (version: number): string => String(version).repeat(64)
@@ -44,7 +45,8 @@ const waitsFor = (kind: string, ...peers: string[]): Partial<ObjectRecord> => ({
 })
 
 describe('wait', () => {
-  const outcome = (status: Status, version = status.head.version) => readOutcome(status, String(version)).outcome
+  const outcome = (status: Status, version = status.head.version) =>
+    readOutcome(status.concerns.length > 0 ? status : assessed(status), String(version)).outcome
 
   it('done when every peer that hosts the class runs that version or a later one, and serves', () => {
     assert.equal(outcome(statusOf([{}, {}], {})), 'done')
@@ -52,7 +54,7 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}, {}], { version: 1 })), undefined)
     assert.equal(outcome(statusOf([{}, {}], { serving: false })), undefined)
     const gone = statusOf([{}, {}], { version: 1 })
-    Object.assign(gone.peers[1]!, { excluded: true, connected: false })
+    Object.assign(gone.peers[1]!, { excluded: true, connected: false, gone: true })
     assert.equal(outcome(gone), 'done')
     const elsewhere = { ...waitsFor('where'), version: 0, target: 2 }
     assert.equal(outcome(statusOf([{}, {}], elsewhere)), 'done', 'its label says that it never hosts the class')
@@ -62,7 +64,7 @@ describe('wait', () => {
     const reading = readOutcome(unaware, '1')
     assert.deepEqual([reading.outcome, reading.done, reading.of], [undefined, 1, 2])
     assert.ok(reading.text.includes(MEMBERS[1]!.slice(-8)), reading.text)
-    Object.assign(unaware.peers[1]!, { excluded: true, connected: false })
+    Object.assign(unaware.peers[1]!, { excluded: true, connected: false, gone: true })
     assert.equal(outcome(unaware), 'done')
   })
 
@@ -125,7 +127,7 @@ describe('wait', () => {
       version: null
     } as const
     const given = (object: string | null, affectsClients: boolean, peers = [MEMBERS[1]!]) =>
-      outcome({ ...status, fleetProblems: [], concerns: [{ ...concern, object, affectsClients, peers }] })
+      outcome({ ...status, fleetProblems: [], concerns: [concernOf({ ...concern, object, affectsClients, peers })] })
     assert.deepEqual([given('IntSet', true), given(null, true)], ['waits for you', 'waits for you'])
     assert.deepEqual([given('Queue', true), given('IntSet', false), given(null, true, ['x'])], ['done', 'done', 'done'])
     assert.equal(outcome(statusOf([{}, {}], waitsFor('allow'))), 'waits for you')
@@ -141,17 +143,17 @@ describe('wait', () => {
     const status = statusOf([{}, {}], waitsFor('canary', MEMBERS[0]!))
     const about = { object: 'IntSet', version: 2, peers: [MEMBERS[0]!] }
     status.canaries = [{ ...about, served: 0, unreported: 0, required: null, text: 'the canary has served 0 calls' }]
-    assert.match(readOutcome(status, '2').text, /; the canary has served 0 calls$/)
+    assert.match(readOutcome(assessed(status), '2').text, /; the canary has served 0 calls$/)
     status.halts = [{ ...about, cause: 'errors', blamesVersion: true, text: 'calls fail', waiting: 1 }]
-    const { outcome: halted, halt } = readOutcome(status, '2')
+    const { outcome: halted, halt } = readOutcome(assessed(status), '2')
     assert.deepEqual([halted, halt?.cause], ['waits for you', 'errors'])
-    assert.equal(readOutcome(status, '1').halt, null)
+    assert.equal(readOutcome(assessed(status), '1').halt, null)
   })
 
   it('a success mentions what the queried peer cannot know', () => {
     const status = statusOf([{}, {}], {})
-    delete status.unobserved
-    assert.match(readOutcome(status, '2').text, /2 of 2 .*earlier release/)
+    status.peers[1]!.release = null
+    assert.match(readOutcome(assessed(status), '2').text, /2 of 2 .*no report has arrived/)
   })
 
   it('in a fleet larger than the view, the census must show that no peer is behind', () => {
@@ -257,17 +259,21 @@ describe('wait', () => {
       const status = statusOf([{}, {}], {})
       const about = { cause: null, peers: [], object: 'IntSet', version: 2, keys: ['unfinished'] }
       status.fleetProblems = []
-      status.concerns = [{ ...about, kind: 'held', grade: 'asks', text: 'it is unfinished', fix: 'upstart finish 2' }]
+      status.concerns = [
+        concernOf({ ...about, kind: 'held', grade: 'asks', text: 'it is unfinished', fix: 'upstart finish 2' })
+      ]
       const note = 'note: it is unfinished; fix: upstart finish 2\n'
       assert.partialDeepStrictEqual(await answer([status], '2'), { code: 0, error: note })
-      status.concerns.unshift({
-        ...about,
-        keys: ['unhealthy'],
-        kind: 'version',
-        grade: 'bad',
-        text: 'it crashes',
-        fix: 'upstart undo'
-      })
+      status.concerns.unshift(
+        concernOf({
+          ...about,
+          keys: ['unhealthy'],
+          kind: 'version',
+          grade: 'bad',
+          text: 'it crashes',
+          fix: 'upstart undo'
+        })
+      )
       const { out, error } = await answer([status], '2')
       assert.equal((error + out).split('it crashes').length, 2)
       assert.ok(error.endsWith(note), error)
@@ -325,11 +331,11 @@ describe('wait', () => {
 describe('success after a crash', () => {
   it('is final only once it has lasted, because the process may be in a crash loop', () => {
     const status = statusOf([{}], {})
-    assert.equal(new Settling().isFinal(readOutcome(status, '1'), 0), true)
+    assert.equal(new Settling().isFinal(readOutcome(assessed(status), '1'), 0), true)
     status.peers[1]!.health = { IntSet: { version: 1, restarts: 1 } }
     const settling = new Settling()
     assert.deepEqual(
-      [0, 60_000].map((at) => settling.isFinal(readOutcome(status, '1'), at)),
+      [0, 60_000].map((at) => settling.isFinal(readOutcome(assessed(status), '1'), at)),
       [false, true]
     )
   })

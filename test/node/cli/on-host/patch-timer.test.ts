@@ -322,7 +322,10 @@ describe('the timers of host patch', () => {
     assert.match(withOther({ patch: undefined })!, /earlier release/)
     assert.equal(withOther({ patch: { last: { state: 'failed' } }, gone: true }), undefined, 'the host was removed')
     assert.match(
-      findFleetObstacle({ ...calmStatus(), rosters: [{ group: 'h', number: 1, members: ['x'] }] })!,
+      findFleetObstacle({
+        ...calmStatus(),
+        rosters: [{ group: 'h', number: 1, members: ['x'], disputed: false, excluded: [] }]
+      })!,
       /nothing is known/
     )
     assert.match(findFleetObstacle({ ...calmStatus(), tally: { ...calmStatus().tally, by: 'census' } })!, /too large/)

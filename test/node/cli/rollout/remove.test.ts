@@ -4,9 +4,8 @@ import { createPublicKey } from 'node:crypto'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { checkRemoval, readRemoval } from '../../../../node/cli/rollout/remove.ts'
+import { readRemoval } from '../../../../node/cli/rollout/remove.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
-import { MAX_DIRECTIVES } from '../../../../src/statements/statement.ts'
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import { signDirective } from '../../../../src/trust/signed-metadata.ts'
 import { FAR, testFleet, testManifest } from '../../../src/upgrade/fleet.ts'
@@ -80,23 +79,6 @@ describe('upstart remove', function () {
     assert.deepEqual(core.peer.queries.directives, [])
   })
 
-  it('refuses while a known peer runs an earlier release, even if it is forced or comes from a file', async () => {
-    await upstart('remove IntSet --out removal.json')
-    hear(EARLIER)
-    for (const line of ['remove IntSet --force', 'inject removal.json --force'])
-      assert.match(await upstart(line, 2), /a release before 0\.5\.0.*upstart host update/)
-    hear(UPDATED)
-    await upstart('inject removal.json')
-    assert.equal(core.peer.queries.objects.size, 0)
-  })
-
-  it('blames only the queried peer if that peer runs an earlier release, and so reports nothing about the others', () => {
-    hear(UPDATED)
-    const status = core.status()
-    const peers = status.peers.map(({ obeys: _, ...one }) => one)
-    assert.throws(() => checkRemoval({ ...status, peers }, 'IntSet', false), { message: /^\S+ runs a release before/ })
-  })
-
   it('refuses while another service calls it, until that service has stopped calling or is removed', async () => {
     addService('Caller', { IntSet: 1 })
     addService('Other', { IntSet: 1 })
@@ -157,7 +139,7 @@ describe('upstart remove', function () {
       /cannot obey the removal of IntSet.*may be running there.*upstart host update/
     )
     assert.match(await upstart('status'), /removed: IntSet \(not yet on /)
-    assert.equal(readRemoval(core.status(), 'IntSet').outcome, 'waits for you')
+    assert.deepEqual(readRemoval(core.status(), 'IntSet').pending, [other])
     await writeFile(at('later.json'), signLater(1))
     assert.match(await upstart('inject later.json'), /does not know the kind "later"/)
     assert.deepEqual(core.status().directives![0]!.cannotObey.toSorted(), [core.peer.queries.id, other].sort())
@@ -181,12 +163,6 @@ describe('upstart remove', function () {
     const shown: string[] = []
     const { code } = await runUpstart(['remove', 'IntSet'], core.connect, { progress: (text) => shown.push(text) })
     assert.deepEqual([code, shown], [2, ['']])
-  })
-
-  it('asks for an update at the limit of a peer that drops no directives', async () => {
-    for (let sequence = 1; sequence <= MAX_DIRECTIVES; sequence++) core.inject('directive', signLater(sequence))
-    assert.match(await upstart('remove IntSet', 1), /Oversize.*64 directives.*upstart host update/s)
-    assert.deepEqual([core.peer.queries.directives.length, core.peer.queries.objects.size], [MAX_DIRECTIVES, 1])
   })
 
   it('is vouched for by a root that replaces the operator key', async () => {

@@ -5,16 +5,15 @@ import type { PeerStatus, Status } from '../../../../node/peer/status/report/sta
 import type { WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { RestartResult } from '../../../../src/overlay/protocol/turn.ts'
 import { decodeRestartOrder, encodeRestartOrder, isOrderFor } from '../../../../src/statements/restart-order.ts'
+import { describePeer, FakeFleet } from '../fake-fleet.ts'
 
 const WISH = { name: 'Db', isReload: false, isAgain: false }
 
 /** The status of a group of three, which the test changes as the members would. */
 class Group {
   readonly peers = ['a', 'b', 'c'].map((name) => ({
-    ...{ peer: `peer-${name}`, name, self: name === 'a', group: 'db', gone: false, missed: false },
+    ...{ ...describePeer(`peer-${name}`), name, self: name === 'a', group: 'db' },
     ...{
-      takesTurns: true,
-      incarnation: 1,
       objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1, reason: '', failed: [] } }
     }
   })) as unknown as PeerStatus[]
@@ -23,9 +22,13 @@ class Group {
 
   get status(): Status {
     this.#now += 1000
-    const log = [{ version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: this.servers, replaces: [] }]
-    const rosters = [{ group: 'db', members: this.peers.map(({ peer }) => peer) }]
+    const log = [
+      { version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: this.servers, replaces: [], ordered: [] }
+    ]
+    const rosters = [{ group: 'db', members: this.peers.map(({ peer }) => peer), disputed: false, excluded: [] }]
     return structuredClone({
+      ...new FakeFleet().status,
+      pauses: [],
       at: new Date(this.#now).toISOString(),
       peers: this.peers,
       log,
@@ -72,7 +75,7 @@ describe('the plan of a restart (SPEC X22)', () => {
 
   it('C68: the restart of a single member is not held back by a member that cannot be reached', () => {
     const group = new Group()
-    Object.assign(group.peers[2]!, { missed: true, takesTurns: undefined })
+    Object.assign(group.peers[2]!, { missed: true, release: null })
     assert.deepEqual(group.play(new RestartPlan(group.status, { ...WISH, only: 'peer-b' })), ['b'])
   })
 
@@ -168,12 +171,12 @@ describe('the plan of a restart (SPEC X22)', () => {
   })
 
   it('X5, X23: unready servers go one at a time, unless they have no process or are forced', () => {
-    const firstOrders = (condition: 'unready' | 'stopped' | undefined, isForced = false) => {
+    const firstOrders = (condition: 'unready' | 'stopped', isForced = false) => {
       const group = new Group()
       group.servers = [{ object: 'Db' }]
       for (const peer of group.peers.slice(1)) {
         peer.objects['Db']!.serving = false
-        if (condition !== undefined) Object.assign(peer, { repairsInTurn: true, conditions: { Db: condition } })
+        Object.assign(peer, { conditions: { Db: condition } })
       }
       const { orders } = group.step(new RestartPlan(group.status, { ...WISH, isForced }))
       return orders.map((order) => `${order.peer.slice(-1)}${order.isForced ? '!' : ''}`).join()
@@ -182,8 +185,6 @@ describe('the plan of a restart (SPEC X22)', () => {
       [firstOrders('unready'), firstOrders('stopped'), firstOrders('unready', true)],
       ['b', 'b,c', 'b!,c!']
     )
-    // Release 0.3.0 publishes no condition.
-    assert.deepEqual([firstOrders(undefined), firstOrders(undefined, true)], ['', 'b,c'])
   })
 
   /** All members are not ready, for these causes. */
@@ -192,7 +193,7 @@ describe('the plan of a restart (SPEC X22)', () => {
     group.servers = [{ object: 'Db' }]
     for (const [at, peer] of group.peers.entries()) {
       peer.objects['Db']!.serving = false
-      Object.assign(peer, { repairsInTurn: true, conditions: { Db: 'unready' }, unreadiness: { Db: causes[at] } })
+      Object.assign(peer, { conditions: { Db: 'unready' }, unreadiness: { Db: causes[at] } })
     }
     return group
   }
@@ -231,23 +232,6 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual([orderedBy(group, plan), orderedBy(group, plan)], [['c'], []])
   })
 
-  it('X5: an unready member of release 0.4.0 follows one that has failed, next to which it gets no permit', () => {
-    for (const cause of ['failed', 'starting'] as const) {
-      const group = degraded('lapsed', 'lapsed', cause)
-      delete group.peers[1]!.unreadiness
-      assert.deepEqual(orderedBy(group, new RestartPlan(group.status, WISH)), ['c'])
-    }
-    const group = degraded('lapsed', 'lapsed', 'lapsed')
-    delete group.peers[1]!.unreadiness
-    const plan = new RestartPlan(group.status, WISH)
-    assert.deepEqual(orderedBy(group, plan), ['b'])
-    group.peers[1]!.turn = { purpose: 'restart', stage: 'waiting', since: 1 }
-    assert.equal(findRepairObstacle(group.status, group.peers[1]!, 'Db'), undefined)
-    group.peers[2]!.unreadiness = { Db: 'failed' }
-    assert.match(findRepairObstacle(group.status, group.peers[1]!, 'Db')!, /^c .* has failed/)
-    assert.deepEqual(orderedBy(group, plan), ['c'])
-  })
-
   it('X23: two failed outages block each other if the one without the permit also holds a healthy service', () => {
     const group = degraded('failed', 'lapsed', 'failed')
     const [holder, , forced] = group.peers as [PeerStatus, PeerStatus, PeerStatus]
@@ -261,13 +245,6 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.match(findRepairObstacle(group.status, holder, 'Db')!, /^c .* has not recovered/)
     forced.objects['Side']!.version = 0
     assert.equal(findRepairObstacle(group.status, holder, 'Db'), undefined, 'the service does not run there')
-  })
-
-  it('X5: the member that has failed also goes first if the queried peer runs release 0.4.0', () => {
-    const group = degraded('lapsed', 'lapsed', 'failed')
-    for (const peer of group.peers) delete peer.unreadiness
-    delete group.peers[2]!.conditions
-    assert.deepEqual(orderedBy(group, new RestartPlan(group.status, WISH)), ['c'])
   })
 
   it('X5: a member that has failed is repaired although it has made one that has restarted unready', () => {
@@ -365,12 +342,10 @@ describe('the plan of a restart (SPEC X22)', () => {
     }
   })
 
-  it('X22: an earlier release, an unknown class and the reload of a class are refused before any order', () => {
+  it('X22: an unknown class and the reload of a class are refused before any order', () => {
     const group = new Group()
     assert.throws(() => new RestartPlan(group.status, { ...WISH, name: 'Other' }), { name: 'Usage' })
     assert.throws(() => new RestartPlan(group.status, { ...WISH, isReload: true }), { name: 'Usage' })
-    delete group.peers[2]!.takesTurns
-    assert.throws(() => new RestartPlan(group.status, WISH), { name: 'Usage', message: / on c / })
   })
 
   it('X22: an order fits into the target of a statement', () => {

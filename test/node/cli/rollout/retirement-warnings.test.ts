@@ -38,7 +38,7 @@ describe('warnings before a version is retired', () => {
     listen('IntSet', 1, true)
     assert.match(neededBy(second.hash, status)!, /^--proxy IntSet@1 of …/)
     assert.equal(isRecommended(), false)
-    status.peers[1]!.left = true
+    status.peers[1]!.gone = true
     assert.equal(neededBy(second.hash, status), undefined)
   })
 
@@ -54,7 +54,11 @@ describe('warnings before a version is retired', () => {
     ['an idle listener', () => listen('Queue', 2, false), /--proxy Queue@2 of/],
     ['a recent call', () => Object.assign(second.evidence!, { lastCall: '2030-01-01T10:00:00.000Z' }), /10:00Z/],
     ['an unreachable peer', () => Object.assign(status.peers[1]!, { missed: true }), /cannot be reached/],
-    ['a peer of an earlier release that is asked', () => delete status.unobserved, /earlier release/]
+    [
+      'a peer without reports',
+      () => status.unobserved.push({ kind: 'release', text: 'no report', fix: '', remedy: [], peers: [] }),
+      /no report/
+    ]
   ]
   for (const [what, change, note] of DOUBTS)
     it(`${what} gives a warning, and status does not recommend the retirement`, () => {

@@ -1,4 +1,5 @@
 /** What `wait`, `status` and `deploy` say about the minimum ready time and about killed servers (SPEC X4). */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -6,18 +7,12 @@ import { join } from 'node:path'
 import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
 import { readFinish } from '../../../../node/cli/rollout/finish.ts'
 import { restart } from '../../../../node/cli/rollout/restart.ts'
-import {
-  describeMinReadyGaps,
-  describeUncheckedReplacement,
-  describeUncheckedStops
-} from '../../../../node/cli/rollout/server-summary.ts'
-import { withProblems } from '../../../../node/peer/status/problems/earlier-releases.ts'
+import { describeUncheckedReplacement, describeUncheckedStops } from '../../../../node/cli/rollout/server-summary.ts'
 import { readableObjects } from '../../../../node/peer/status/report/peer-status.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
-import { defineUpgrade } from '../../../../src/upgrade/define.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
+import { ADDRESS, assessed, FakeFleet } from '../fake-fleet.ts'
 import { inProcess } from '../in-process.ts'
 
 /** Builds the status of two members that run version 1. */
@@ -42,10 +37,10 @@ describe('commands and the safeguards of servers', () => {
     const failed = [{ version: 1, reason: 'it did not stop' }]
     const status = statusOf({ failed, crashes: 2, why: { kind: 'killed', peers: [] } })
     assert.equal(status.peers[1]!.objects['IntSet']!.crashes, undefined)
-    const { outcome, text } = readOutcome(status, '1')
+    const { outcome, text } = readOutcome(assessed(status), '1')
     assert.equal(outcome, 'waits for you')
     assert.match(text, /it did not stop.*upstart retry 1$/)
-    const halt = withProblems(status).concerns!.find(({ kind }) => kind === 'halt')
+    const halt = assessed(status).concerns!.find(({ kind }) => kind === 'halt')
     assert.deepEqual([halt?.grade, halt?.cause, halt?.peers], ['bad', 'it did not stop', [status.peers[1]!.peer]])
   })
 
@@ -55,7 +50,7 @@ describe('commands and the safeguards of servers', () => {
       const status = statusOf({ reason: 'the hook says no', why: { kind, peers: [] }, since })
       status.log[0]!.servers = [{ object: 'IntSet', finish: true, downgradeTo: null }] as never
       status.peers[1]!.finish = { IntSet: { version: 1, step: 'agreed' } }
-      return readFinish(status, status.log[0]!)
+      return readFinish(assessed(status), status.log[0]!)
     }
     assert.equal(read('finish', 0).outcome, undefined)
     for (const { outcome, text, remedy } of [read('hook', 0), read('finish', 3600)]) {
@@ -63,24 +58,6 @@ describe('commands and the safeguards of servers', () => {
       assert.match(text, /is blocked on .*the hook says no/)
       assert.equal(remedy![0]!.action, 'inspect')
     }
-  })
-
-  it('X4: deploy names the members that run an earlier release, unless the version has no minimum ready time', () => {
-    const status = statusOf()
-    const notesFor = (fields: object) => {
-      const server = { command: ['./db'], ready: 'true', ...fields }
-      return describeMinReadyGaps(
-        defineUpgrade({ version: 2, description: '', classes: { IntSet: { server } } }),
-        status
-      )
-    }
-    assert.match(notesFor({}).join(), /the queried peer runs an earlier release/)
-    const [own, other] = [true, false].map((isSelf) => status.peers.find(({ self }) => self === isSelf)!)
-    own!.appliesMinReady = true
-    assert.match(notesFor({}).join(), new RegExp(`will be ignored on [^,]*${other!.peer.slice(-6)}, because`))
-    assert.deepEqual(notesFor({ minReady: '0s' }), [])
-    other!.appliesMinReady = true
-    assert.deepEqual(notesFor({}), [])
   })
 })
 
@@ -90,7 +67,6 @@ describe('a repair that skips beforeStop', () => {
     const status = statusOf({ serving: false })
     const server = { object: 'IntSet', ports: [], finish: false, undo: null, downgradeTo: null }
     status.log[0]!.servers = [{ ...server, beforeStop: true }]
-    for (const peer of status.peers) Object.assign(peer, { takesTurns: true, repairsInTurn: true })
     Object.assign(status.peers[1]!, {
       name: 'db-2',
       conditions: { IntSet: 'unready' },

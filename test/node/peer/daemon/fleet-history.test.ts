@@ -95,7 +95,7 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     other().missed = true
     poll(10)
     assert.deepEqual(recorded(), ['unhealthy began', 'unreachable began'])
-    Object.assign(other(), { missed: false, left: true })
+    Object.assign(other(), { missed: false, left: true, gone: true })
     poll(3)
     assert.deepEqual(
       history.events.slice(2).map(({ text }) => text.startsWith('no longer watched')),
@@ -110,7 +110,7 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     }
     start()
     const { health } = other()
-    delete other().health
+    other().health = {}
     poll()
     other().health = health!
     poll(8)
@@ -173,10 +173,10 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     const since = Date.parse(status.at) / 1000
     const update = { purpose: 'maintenance', since: since + 10, note: 'host update' }
     for (const change of [
-      { incarnation: 1, release: '0.3.0', reportsAll: true },
-      { turn: { ...update, stage: 'working' } },
-      { incarnation: 2, release: null, turn: undefined },
-      { release: '0.4.0', boot: 'a', recentTurns: [update] },
+      {},
+      { recentTurns: [update] },
+      { incarnation: 2, release: null, recentTurns: undefined },
+      { release: '0.13.0', boot: 'a', recentTurns: [update] },
       { incarnation: 3, boot: 'b', recentTurns: [update, { purpose: 'reboot', since: since + 45 }] },
       { incarnation: 4 },
       {}
@@ -191,7 +191,6 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
 
   it('Y40: each task is recorded once, with its exit code, also between two polls and across a restart', () => {
     const task = { number: 1, object: 'IntSet', version: 1, since: Date.parse(status.at) / 1000 - 5 }
-    Object.assign(other(), { incarnation: 1, release: '0.6.0', reportsAll: true })
     poll()
     other().recentTasks = [{ ...task, exit: { code: 3, seconds: 2 } }]
     history.catchUp(status)

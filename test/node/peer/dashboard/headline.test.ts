@@ -1,9 +1,9 @@
 /** The title of the dashboard says what the clients experience. */
+
 import assert from 'node:assert/strict'
-import { withProblems, withRemedies } from '../../../../node/peer/status/problems/earlier-releases.ts'
 import type { PeerStatus, Status } from '../../../../node/peer/status/report/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
-import { FakeFleet } from '../../cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../../cli/fake-fleet.ts'
 import { loadPageText, loadVersionsText } from './page-text.ts'
 
 type Host = Partial<ObjectRecord> & { peer?: Partial<PeerStatus> }
@@ -23,7 +23,7 @@ function fleetOf(hosts: Host[], more: object = {}): Status {
     const record = { ...model!.objects['IntSet']!, phase: 'idle' as const, target: 0, reason: '', ...changes }
     return { ...model!, peer: `peer-${at}`, self: at === 0, group: null, objects: { IntSet: record }, ...peer }
   })
-  return withRemedies(withProblems({ ...status, peer: 'peer-0', pauses: [], rosters: [], peers, ...more }))
+  return assessed({ ...status, peer: 'peer-0', pauses: [], rosters: [], peers, ...more })
 }
 
 describe("the dashboard's headline", () => {

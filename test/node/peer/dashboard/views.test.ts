@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { layOutMap } from '../../../../node/peer/dashboard/page/map-layout.ts'
 import { buildPeerRows, mergeHistory } from '../../../../node/peer/dashboard/page/status-summary.ts'
-import { withProblems } from '../../../../node/peer/status/problems/earlier-releases.ts'
 import type { PeerStatus, Status } from '../../../../node/peer/status/report/status.ts'
 import { figureOf } from '../../../../node/peer/status/rollout/rollout-activity.ts'
 import type { Tally } from '../../../../node/peer/status/rollout/rollout-timeline.ts'
 import { RolloutTimeline } from '../../../../node/peer/status/rollout/rollout-timeline.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
+import { assessed, describePeer, FakeFleet } from '../../cli/fake-fleet.ts'
 
 const tallyOf = (run: number): Tally => ({
   by: 'records',
@@ -27,17 +27,15 @@ const tallyOf = (run: number): Tally => ({
 
 function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = false): Status {
   const peers = change.map((one, index) => ({
-    peer: `peer${index}`,
-    labels: {},
-    group: null,
+    ...describePeer(`peer${index}`),
     head: { version: 2 },
-    missed: false,
-    left: false,
     objects: { KV: { version: 1, target: 0, phase: 'idle', serving: true, reason: '', failed: [], ...one } }
   }))
-  const root = { expires: '2090', lapsed: [] }
-  const log = [{ version: 2, aborted, replaces: [], classes: [{ object: 'KV' }] }]
+  const { status } = new FakeFleet()
+  const root = { expires: '2090', lapsed: [], replaced: [] }
+  const log = [{ ...status.log[0]!, version: 2, aborted, classes: [{ name: 'KV', object: 'KV' }] }]
   return {
+    ...status,
     peers,
     objects: {},
     log,
@@ -46,7 +44,7 @@ function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = fal
     fork: [],
     pauses: [],
     rosters: [],
-    head: { version: 2 },
+    head: { version: 2, hash: log[0]!.hash },
     tally: tallyOf(4)
   } as never
 }
@@ -56,7 +54,7 @@ describe('how the dashboard presents a status', () => {
     const failed = [{ version: 2, reason: 'no health' }]
     const waiting = { phase: 'waiting', target: 2, reason: 'permit' } as const
     const status = fleetOf([{ version: 2 }, waiting, { failed }, { phase: 'draining', target: 2 }, { failed }])
-    const rows = buildPeerRows(withProblems(status))
+    const rows = buildPeerRows(assessed(status))
     assert.deepEqual(
       rows.map((row) => row.standing),
       ['trouble', 'trouble', 'moving', 'waiting', 'through']
@@ -75,7 +73,7 @@ describe('how the dashboard presents a status', () => {
   it('an unreachable peer needs an operator, whatever it last reported', () => {
     const status = fleetOf([{}, { version: 2 }])
     status.peers[0]!.missed = true
-    const rows = buildPeerRows(withProblems(status))
+    const rows = buildPeerRows(assessed(status))
     assert.deepEqual(
       rows.map(({ standing, activity }) => [standing, activity.text]),
       [

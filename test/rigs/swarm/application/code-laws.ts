@@ -1,6 +1,6 @@
 /** Law 15: a host waits for the code of a rollback only to rehearse or to run that rollback, and fetches it in any case (SPEC U36). */
 
-import { readFetchedVersion } from '../../../../node/peer/status/earlier-releases.ts'
+import { readFetchedVersion } from '../../../../node/peer/status/rollout/rollout-activity.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'

@@ -1,4 +1,5 @@
 /** Tests how `secrets` judges a host, in virtual time (SPEC C68). */
+
 import assert from 'node:assert/strict'
 import {
   addRequests,
@@ -9,6 +10,7 @@ import {
 import { type Depth, HostWatch } from '../../../../../node/cli/applications/secrets/secrets-watch.ts'
 import type { Status } from '../../../../../node/peer/status/report/status.ts'
 import { defaultSchedule } from '../../../../../src/schedule/dsl.ts'
+import { describePeer } from '../../fake-fleet.ts'
 
 /** The requests of one second, and the fields in which the host differs from a healthy one. */
 type Second = Partial<Requests> & { peer?: object }
@@ -59,7 +61,7 @@ async function judge({
   let seconds = 0
   let current = (): Second => present
   const read = async () => {
-    const peer = { peer: 'a', self: true, release: '0.7.0', traffic, ...recordWith({}), ...current().peer }
+    const peer = { ...describePeer('a'), self: true, traffic, ...recordWith({}), ...current().peer }
     return readService({ peers: [peer], served: [{ object: 'Shop', ...totals }] } as unknown as Status, 'a', 'Shop')
   }
   const pause = async (): Promise<void> => {
@@ -99,7 +101,6 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
     'untested',
     { after: (second) => ({ calls: 1, probes: 1, ...(second === 1 && { failed: 1, failedProbes: 1 }) }) }
   ],
-  ['has a peer of 0.6.0', 'untested', { after: { ...GOOD, peer: { release: '0.6.0' } } }],
   ['misses the last reading', 'passed', { after: (second) => (second === 60 ? { peer: { missed: true } } : GOOD) }],
   ['has no clients, but fails its front page', 'worse', { past: {}, after: pageWith({}) }],
   ['has a front page that never worked', 'passed', { after: { ...GOOD, ...pageWith({ isInherited: true }) } }],

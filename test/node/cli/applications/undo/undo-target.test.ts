@@ -285,12 +285,8 @@ describe('U41 undo of an application', () => {
     const check = (isIndirect: boolean) => () => checkAppendable(status, NAME, decide(status), isIndirect)
     assert.doesNotThrow(check(false))
     assert.throws(check(true), { fix: /upstart abort 2.*upstart undo --to 1/ })
-    status.peers[0]!.release = '0.9.0'
-    assert.doesNotThrow(check(false))
-    status.peers[1]!.release = '0.9.0'
-    assert.throws(check(false), { message: /web-2/ })
     status.log[1]!.aborted = true
-    assert.doesNotThrow(check(false))
+    assert.doesNotThrow(check(true))
   })
 
   it('is what the remedies offer after a rollback to faulty code, or after a version of another service', () => {

@@ -118,15 +118,6 @@ describe('the hosts that a release names', () => {
     )
   })
 
-  it('S69: are none unless every host can read them, and a wish is then refused', () => {
-    for (const peer of [{ release: '0.9.0' }, { release: null, missed: true }]) {
-      const status = fleetOf([BROKEN, STRANDED, { peer }])
-      assert.deepEqual(name(status), [])
-      for (const wishes of [{ canary: 'b' }, { passed: ['b'] }])
-        assert.throws(() => name(status, wishes), { name: 'PeerTooOld' })
-    }
-  })
-
   it('S69: leave room for the constraints that "pack" adds', () => {
     const status = fleetOf([BROKEN, STRANDED, {}])
     const guards = (count: number): Constraint[] => Array(count).fill(GUARD)
@@ -248,8 +239,7 @@ describe('another canary', () => {
       { release: { stage: 'cleared' } as LoggedUpgrade['release'] }
     ]
     for (const third of thirds) assert.equal(find([BROKEN, {}, {}], { ...TWICE, ...third }), undefined)
-    for (const host of [BROKEN, { peer: { release: '0.9.0' } }])
-      assert.equal(find([BROKEN, {}, host], TWICE), undefined)
+    assert.equal(find([BROKEN, {}, BROKEN], TWICE), undefined)
   })
 
   it('S69: is a host that serves well and is free to go', () => {

@@ -72,18 +72,6 @@ describe('the runs of migrateOnce in the status', () => {
     assert.equal(predict(status).outcome, null)
   })
 
-  it('L50: so does a run whose hosts wait for a canary of 0.6.0, which has skipped the preceding release', () => {
-    const status = statusWith({ state: 'succeeded' }, {})
-    status.log[2]!.release = { stage: 'under way', lagging: { preceding: 2, peers: [NAMED] } }
-    const canary = status.peers[0]!
-    Object.assign(status.peers[1]!.objects['IntSet']!, { target: 2, why: { kind: 'canary', peers: [canary.peer] } })
-    Object.assign(canary.objects['IntSet']!, { version: 1, target: 3 })
-    delete canary.dropsDirectives
-    assert.match(formatRemedy(predict(status).remedy), /upstart hasten 3/)
-    canary.dropsDirectives = true
-    assert.equal(predict(status).outcome, null)
-  })
-
   it('L50: a release without the key names the unreachable host of an earlier run', () => {
     const status = statusWith({ state: 'running' }, { state: 'skipped' })
     delete status.log[2]!.migrateOnce

@@ -36,7 +36,7 @@ describe('a worker that runs nowhere', () => {
 
   it('Y39: is not reported while a host is unknown', () => {
     holder.labels = {}
-    status.rosters = [{ group: 'g', number: 1, members: ['unseen'] } as never]
+    status.rosters = [{ group: 'g', number: 1, members: ['unseen'], disputed: false, excluded: [] } as never]
     assert.deepEqual(list(), [])
     status = { ...status, rosters: [], tally: { ...status.tally, by: 'census' } }
     assert.deepEqual(list(), [])

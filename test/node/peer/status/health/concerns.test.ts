@@ -1,18 +1,18 @@
 /** Tests the concerns and the headline that are derived from the status of one peer. */
+
 import assert from 'node:assert/strict'
 import { healthOf } from '../../../../../node/peer/status/health/fleet-health.ts'
 import { verdictOf } from '../../../../../node/peer/status/health/headline.ts'
-import { withProblems, withRemedies } from '../../../../../node/peer/status/problems/earlier-releases.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
-import { FakeFleet } from '../../../cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
 type Record = PeerStatus['objects'][string]
 
 describe('concerns', () => {
   let status: Status
   const records = (): Record[] => status.peers.map(({ objects }) => objects['IntSet']!)
-  const concerns = (): Concern[] => withProblems(status).concerns!
-  const headline = () => withRemedies(status).headline!
+  const concerns = (): Concern[] => assessed(status).concerns!
+  const headline = () => assessed(status).headline!
   /** All peers run the newest version, and it serves. */
   beforeEach(() => {
     status = new FakeFleet().status
@@ -47,9 +47,11 @@ describe('concerns', () => {
     const [self, other] = status.peers as [PeerStatus, PeerStatus]
     status.peers = [self]
     status.upMs = 120_000
-    status.rosters = [{ group: self.group!, number: 1, members: [self.peer] }]
+    status.rosters = [{ group: self.group!, number: 1, members: [self.peer], disputed: false, excluded: [] }]
     assert.deepEqual(concerns(), [])
-    status.rosters = [{ group: self.group!, number: 2, members: [self.peer, other.peer] }]
+    status.rosters = [
+      { group: self.group!, number: 2, members: [self.peer, other.peer], disputed: false, excluded: [] }
+    ]
     assert.deepEqual([headline().state, concerns()[0]?.kind, concerns()[0]?.peers], ['bad', 'isolated', [other.peer]])
     status.upMs = 5_000
     assert.deepEqual(concerns(), [])
@@ -100,7 +102,7 @@ describe('concerns', () => {
     }
     status.peers[0]!.holdsPermit = true
     status.peers[1]!.unreadiness = { IntSet: 'lapsed' }
-    const blocked = () => withProblems(status).fleetProblems!.filter(({ kind }) => kind === 'repair-blocked')
+    const blocked = () => assessed(status).fleetProblems!.filter(({ kind }) => kind === 'repair-blocked')
     assert.equal(blocked().length, 2)
     // The holder's own repair does not wait for a member that is merely unready.
     records()[0]!.serving = false
@@ -108,7 +110,7 @@ describe('concerns', () => {
     // It does wait for one that has failed, and only that one is to be forced.
     status.peers[1]!.unreadiness = { IntSet: 'failed' }
     assert.equal(blocked().length, 2)
-    const { fix } = withProblems(status).concerns!.find(({ fix }) => fix.includes('--host'))!
+    const { fix } = assessed(status).concerns!.find(({ fix }) => fix.includes('--host'))!
     assert.match(
       fix,
       new RegExp(`restart IntSet --force --host ${status.peers[1]!.name ?? status.peers[1]!.peer.slice(-8)}`)
@@ -129,13 +131,13 @@ describe('concerns', () => {
     })
 
     it('X23: can be forced to take the correction', () => {
-      const { remedy } = withProblems(status).fleetProblems!.find(({ kind }) => kind === 'stalled-stop')!
+      const { remedy } = assessed(status).fleetProblems!.find(({ kind }) => kind === 'stalled-stop')!
       assert.match(JSON.stringify(remedy), /"--force","--host","db-1"/)
     })
 
     it('C51: is not moving during a preparation that the lapse of another member will cancel', () => {
       Object.assign(records()[0]!, { phase: 'warming', why: undefined })
-      const state = () => withRemedies(status).forecast!.state
+      const state = () => assessed(status).forecast!.state
       assert.equal(state(), 'needs-operator')
       Object.assign(records()[1]!, { serving: true, why: { kind: 'permit', peers: [status.peers[0]!.peer] } })
       assert.equal(state(), 'moving')
@@ -153,7 +155,7 @@ describe('concerns', () => {
     }
     hung!.conditions = { IntSet: 'unready' }
     Object.assign(hung!.objects['IntSet']!, { serving: false, why: { kind: 'ready', peers: [] } })
-    const problems = withProblems(status).fleetProblems!
+    const problems = assessed(status).fleetProblems!
     assert.equal(problems.length, 1)
     const { text, remedy } = problems[0]!
     assert.match(text, /db-1 .* is drained, and cannot stop while db-2 /)
@@ -163,7 +165,7 @@ describe('concerns', () => {
   it('the verdict says that clients have moved to a version that no peer serves', () => {
     const verdictWith = (version: number, inUse: boolean): string => {
       status.peers[0]!.listeners = [{ flag: 'gateway', class: 'IntSet', version, address: '127.0.0.1:80', inUse }]
-      return verdictOf(withProblems(status))
+      return verdictOf(assessed(status))
     }
     assert.equal(verdictWith(3, true), 'no peer serves the clients of IntSet 3 yet')
     for (const verdict of [verdictWith(3, false), verdictWith(2, true)]) assert.doesNotMatch(verdict, /no peer serves/)
@@ -175,8 +177,8 @@ describe('concerns', () => {
       const since = Date.parse(status.at) / 1000 - ageS
       for (const record of records())
         Object.assign(record, { serving: false, why: { kind: 'ready', peers: [] }, since })
-      const assessed = withProblems(status)
-      return [verdictOf(assessed), assessed.fleetProblems!.map(({ kind }) => kind)]
+      const judged = assessed(status)
+      return [verdictOf(judged), judged.fleetProblems!.map(({ kind }) => kind)]
     }
     assert.deepEqual(look(600), ['no member of IntSet is ready', []], 'members that start have stopped as planned')
     status.peers[1]!.unreadiness = { IntSet: 'lapsed' }
@@ -187,8 +189,8 @@ describe('concerns', () => {
   describe('a leader that is merely unready (SPEC X4)', () => {
     let leader: PeerStatus
     let follower: PeerStatus
-    const kinds = () => withProblems(status).fleetProblems!.map(({ kind }) => kind)
-    const advice = (): string => JSON.stringify(withRemedies(status))
+    const kinds = () => assessed(status).fleetProblems!.map(({ kind }) => kind)
+    const advice = (): string => JSON.stringify(assessed(status))
     const STARTING = { serving: false, why: { kind: 'ready', peers: [] } }
     const change = (record: object, peer: Partial<PeerStatus>): void => {
       Object.assign(follower.objects['IntSet']!, record)
@@ -243,7 +245,7 @@ describe('concerns', () => {
   it('restarts of an earlier version, and restarts on a departed peer, are ignored', () => {
     status.peers[1]!.health = { IntSet: { version: 1, restarts: 20 } }
     assert.deepEqual(concerns(), [])
-    Object.assign(status.peers[1]!, { health: { IntSet: { version: 2, restarts: 20 } }, left: true })
+    Object.assign(status.peers[1]!, { health: { IntSet: { version: 2, restarts: 20 } }, left: true, gone: true })
     assert.deepEqual(concerns(), [])
   })
 
@@ -341,7 +343,13 @@ describe('concerns', () => {
   it('a version that needs a permission which a peer withholds needs an operator', () => {
     for (const end of [': restart it with --allow network', '; add it to "allow"']) {
       const reason = `version 2 needs the network, which this peer does not allow${end}`
-      Object.assign(records()[1]!, { version: 1, target: 2, phase: 'fetching', reason })
+      Object.assign(records()[1]!, {
+        version: 1,
+        target: 2,
+        phase: 'fetching',
+        reason,
+        why: { kind: 'allow', peers: [] }
+      })
       assert.equal(headline().state, 'asks')
       assert.match(headline().fix!, /host set.*--allow\b/)
     }
@@ -350,7 +358,13 @@ describe('concerns', () => {
   it('H11: the command grants only what the version has signed and the peer lacks', () => {
     status.log[1]!.needs = ['network', '/etc/shop']
     const reason = 'version 2 needs the network, /etc/shadow, which this peer does not allow; add it'
-    Object.assign(records()[1]!, { version: 1, target: 2, phase: 'fetching', reason })
+    Object.assign(records()[1]!, {
+      version: 1,
+      target: 2,
+      phase: 'fetching',
+      reason,
+      why: { kind: 'allow', peers: [] }
+    })
     assert.match(headline().fix!, /upstart host set \S+ allow\+=network;/)
   })
 })

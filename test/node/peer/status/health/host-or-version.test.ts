@@ -1,13 +1,12 @@
 /** Whether the fix for a fault concerns one host or the version (SPEC C50), by the status of a peer that knows three peers. */
+
 import assert from 'node:assert/strict'
 import { describeObject, reportFindings } from '../../../../../node/cli/doctor/object-checks.ts'
-import { readOutcome } from '../../../../../node/cli/monitoring/wait.ts'
 import { findUnobserved } from '../../../../../node/peer/status/health/unobserved.ts'
 import { withFaultFixes } from '../../../../../node/peer/status/problems/assessment.ts'
-import { withProblems } from '../../../../../node/peer/status/problems/earlier-releases.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
 import type { Fault } from '../../../../../src/overlay/protocol/annex.ts'
-import { FakeFleet } from '../../../cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
 const THIRD = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
 const [WELL, FAILING] = [0, 500].map((failed) => ({ calls: 500, failed }))
@@ -19,8 +18,8 @@ describe('a problem of one host, or of the version', () => {
   let second: PeerStatus
   let third: PeerStatus
 
-  const health = () => withProblems(status).health!
-  const concerns = (): Concern[] => withProblems(status).concerns!
+  const health = () => assessed(status).health!
+  const concerns = (): Concern[] => assessed(status).concerns!
   const fixes = (): string => {
     const found = concerns()
     assert.ok(found.length > 0)
@@ -115,17 +114,6 @@ describe('a problem of one host, or of the version', () => {
     assert.deepEqual([suspectWith(9), suspectWith(10)], ['none', 'host'])
   })
 
-  it('S63: the commands name the suspect themselves if the peer runs an earlier release', () => {
-    serve(second, { recent: FAILING })
-    serve(third, {})
-    const halt = { object: 'IntSet', version: 2, cause: 'errors', text: '', peers: [second.peer], waiting: 1 } as const
-    const told = withProblems({ ...status, halts: [{ ...halt, peers: [second.peer], blamesVersion: true }] })
-    told.halts![0]!.blamesVersion = true
-    delete told.health![0]!.versions[0]!.suspect
-    const read = readOutcome(told, '2')
-    assert.deepEqual([read.suspect, read.halt?.blamesVersion], ['host', false])
-  })
-
   it('no rollback is advised while the old version fails too, with a guard or without one', () => {
     change(third, { version: 1 })
     for (const peer of status.peers) serve(peer, { recent: FAILING })
@@ -183,9 +171,9 @@ describe('a problem of one host, or of the version', () => {
   it('a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
     const missing = ['missing-1', 'missing-2']
     const members = [...status.peers.map(({ peer }) => peer), ...missing, 'excluded']
-    const rosters = [{ group: asked.group!, number: 1, members, excluded: ['excluded'] }]
+    const rosters = [{ group: asked.group!, number: 1, members, disputed: false, excluded: ['excluded'] }]
     const find = (change: Partial<Status>) =>
-      withProblems({ ...status, rosters, upMs: 120_000, ...change }).concerns!.map(({ kind, peers }) => [kind, peers])
+      assessed({ ...status, rosters, upMs: 120_000, ...change }).concerns!.map(({ kind, peers }) => [kind, peers])
     assert.deepEqual([find({}), find({ upMs: 5_000 }), find({ log: [] })], [[['peer', missing]], [], []])
   })
 
@@ -195,10 +183,10 @@ describe('a problem of one host, or of the version', () => {
     assert.deepEqual({ run, well, unreachable }, { run: 2, well: 2, unreachable: 1 })
   })
 
-  it('earlier releases, a large fleet and a roster member without a record are named as unknown', () => {
+  it('a peer without an annex, a large fleet and a roster member without a record are named as unknown', () => {
     const gaps = () => findUnobserved(status).map(({ kind, peers }) => [kind, ...peers])
     assert.deepEqual(gaps(), [])
-    delete second.reportsAll
+    second.release = null
     third.reportsAll = false
     status.rosters[0]!.members.push('never')
     assert.deepEqual(gaps(), [
@@ -206,7 +194,7 @@ describe('a problem of one host, or of the version', () => {
       ['overflow', THIRD],
       ['unseen', 'never']
     ])
-    second.left = third.left = true
+    second.gone = third.gone = true
     status.tally.by = 'census'
     assert.deepEqual(gaps(), [['view']])
     const findings = reportFindings({ ...status, unobserved: findUnobserved(status) })
@@ -225,7 +213,15 @@ describe('a problem of one host, or of the version', () => {
 
   it('doctor reports an object that does not serve', () => {
     const graded = (more: object) => {
-      const object = { className: 'IntSet', version: 2, phase: 'idle', serving: true, reason: '', ...more } as const
+      const object = {
+        className: 'IntSet',
+        version: 2,
+        phase: 'idle',
+        serving: true,
+        reason: '',
+        entrance: 'calls',
+        ...more
+      } as const
       return describeObject(asked.peer, 'IntSet', object).map(({ grade }) => grade)
     }
     assert.deepEqual(graded({ entrance: 'listener' }), ['good'])

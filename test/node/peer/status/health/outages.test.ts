@@ -1,9 +1,10 @@
 /** The alarms about the requests of an application, in the status of both of its hosts. */
+
 import assert from 'node:assert/strict'
 import { readOutcome, Settling } from '../../../../../node/cli/monitoring/wait.ts'
-import { withProblems } from '../../../../../node/peer/status/problems/earlier-releases.ts'
 import { routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
 import { HOSTS } from '../../../../src/overlay/rollout/service-hosts.ts'
+import { assessed } from '../../../cli/fake-fleet.ts'
 import { GOOD, MINUTE, type Requests, Shop } from './two-host-shop.ts'
 
 const BAD: Requests = { 'GET /orders/8': [10, 500] }
@@ -72,11 +73,11 @@ describe('the alarms of an application', function () {
   it('S62: the remedy names the route for which an alarm waits, and keeps the steps that find the cause', () => {
     const other: Requests = { 'GET /about': [10, 200] }
     const shop = new Shop(true).serve(3 * MINUTE, GOOD).serve(9, BAD, GOOD)
-    const { fleetProblems: _, ...status } = structuredClone(shop.serve(5 * MINUTE, other).status())
+    const status = structuredClone(shop.serve(5 * MINUTE, other).status())
     const behind = structuredClone(status.peers.find(({ peer }) => peer === 'peer-b')!)
     behind.objects.Shop!.version = 1
     status.peers.push({ ...behind, peer: 'peer-c' })
-    const { fix } = withProblems(status).fleetProblems!.find(({ kind }) => kind === 'unhealthy')!
+    const { fix } = assessed(status).fleetProblems!.find(({ kind }) => kind === 'unhealthy')!
     assert.match(fix, /upstart doctor.*request GET \/orders\/\* again/)
     assert.doesNotMatch(fix, /upstart restart/)
   })

@@ -1,7 +1,6 @@
 /** What the commands must say while clients suffer, and afterwards (SPEC C50). The checks run on real peers and on recorded statuses. */
 
 import assert from 'node:assert/strict'
-import { remedyOf } from '../../../../../node/peer/status/earlier-releases.ts'
 import type { Concern, Status } from '../../../../../node/peer/status/report/status.ts'
 import { formatRemedy, usualOptions } from '../../../../../src/remedy.ts'
 import { isPrinted } from '../../../cli/printed-text.ts'
@@ -37,7 +36,7 @@ export async function assertCommandsObject(commands: Commands, row: Row, concern
   const { fleet, asked } = commands
   const status = await run(commands, 0, 'status', ...fleet)
   assert.match(status, /^\d+ things? needs? you [\s\S]*^(BAD |look) /m)
-  assert.ok(isPrinted(`fix: ${formatRemedy(usualOptions(remedyOf(concern)))}`, status), status)
+  assert.ok(isPrinted(`fix: ${formatRemedy(usualOptions(concern.remedy))}`, status), status)
   const texts = [
     status,
     await run(commands, 5, ...WAIT, ...fleet),

@@ -5,14 +5,14 @@
  *
  *     UPSTART_TEST_RECORD=1 scripts/test test/node/peer/status/health/suffering-clients.search.test.ts [-g TITLE]
  */
+
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
-import { headlineOf } from '../../../../../node/peer/status/health/headline.ts'
-import { findUnobserved } from '../../../../../node/peer/status/health/unobserved.ts'
 import { withFaultFixes } from '../../../../../node/peer/status/problems/assessment.ts'
-import { withProblems } from '../../../../../node/peer/status/problems/earlier-releases.ts'
+import { NO_CONCLUSIONS } from '../../../../../node/peer/status/report/conclusions.ts'
 import type { Status } from '../../../../../node/peer/status/report/status.ts'
+import { assessed } from '../../../cli/fake-fleet.ts'
 import { ROWS } from './suffering-rows.ts'
 
 const FILE = join(import.meta.dirname, 'suffering-statuses.json.gz')
@@ -33,15 +33,11 @@ export function writeRecording(rows: Recording): void {
 }
 
 /** Removes the conclusions that `withConclusions` draws again. */
-export function observationsIn({ headline, concerns, fleetProblems, unobserved, health, ...status }: Status): Status {
-  return status
-}
+export const observationsIn = (status: Status): Status => ({ ...status, ...NO_CONCLUSIONS, rollouts: status.rollouts })
 
 /** Draws the conclusions that a peer draws from its observations. The tests on real peers compare the two results. */
-export function withConclusions(observed: Status): Status {
-  const status = withProblems(withFaultFixes(observed))
-  return { ...status, headline: headlineOf(status), unobserved: findUnobserved(status) }
-}
+export const withConclusions = (observed: Status): Status =>
+  assessed(withFaultFixes({ ...NO_CONCLUSIONS, ...observed }))
 
 const ISO_TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/
 /** Numbers within this distance of the time of a status are Unix times. No count or size in these statuses is nearly as large. */

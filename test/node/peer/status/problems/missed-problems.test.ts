@@ -43,19 +43,6 @@ describe('problems that are easy to miss', () => {
     assert.match(concern!.cause!, /^p3 \S+ 100 % of its calls fail; p2 \S+ its process exited 5 times/)
   })
 
-  it('B10: a peer of an earlier release that waits for deleted code is advised to update', () => {
-    for (const peer of [status.peers[0]!, second]) peer.waits = {}
-    const since = Date.parse(status.at) / 1000 - 600
-    change(third, { phase: 'fetching', target: 2, since, reason: 'fetches the bundle of version 2: 0 of 9 pieces' })
-    assert.deepEqual(concerns(), [], 'the status does not say which bundles are at hand')
-    status.log[1]!.available = true
-    assert.deepEqual(concerns(), [], 'the download is merely slow')
-    change(third, { reason: 'fetches the bundle of version 1: 3 of 9 pieces' })
-    assert.match(concerns()[0]!.fix, /upstart host update.*upstart inject v1\.upgrade/)
-    status.log[1]!.fromServiceFile = true
-    assert.doesNotMatch(concerns()[0]!.fix, /inject/)
-  })
-
   it('the fix for a crash names the command that shows all output', () => {
     for (const peer of status.peers) change(peer, { serving: false, reason: 'it exited with code 2: usage' })
     assert.match(concerns()[0]!.fix, /upstart undo.*upstart logs IntSet/)
@@ -64,7 +51,9 @@ describe('problems that are easy to miss', () => {
   it('a lost member is to be excluded only if the other members are a majority', () => {
     const peers = [...status.peers, ...['fourth', 'fifth'].map((peer) => ({ ...second, peer }))]
     const advise = (...members: string[]): string =>
-      formatOption(removePeer({ peers, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
+      formatOption(
+        removePeer({ peers, rosters: [{ group: 'g', number: 1, members, disputed: false, excluded: [] }] }, THIRD)
+      )
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /upstart exclude/)
     assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*: upstart host replace p3 [^:]*$/)
     second.connected = false
@@ -74,7 +63,10 @@ describe('problems that are easy to miss', () => {
 
   it('the fix for a hook that has timed out names the setting of its limit', () => {
     const reason = 'the "ready" hook did not exit within 10s (to allow more time, set "timeouts.ready" in the recipe)'
-    for (const peer of status.peers) change(peer, { serving: false, reason })
+    for (const peer of status.peers) {
+      change(peer, { serving: false, reason })
+      peer.probeTimeouts = { IntSet: true }
+    }
     assert.match(concerns()[0]!.fix, /^if the hook needs more time, .*"timeouts.ready".*; otherwise, .*upstart undo/)
   })
 
@@ -119,14 +111,23 @@ describe('problems that are easy to miss', () => {
     const shown = formatRemedy(usualOptions(concerns()[0]!.remedy!))
     assert.match(shown, /upstart host replace p3 DESTINATION --backup DIR; if it does not come back/)
 
-    third.left = true
+    third.gone = true
     assert.deepEqual(kinds(failing(THIRD)), ['bootstrap', 'bootstrap'], 'the address of a former peer is outdated')
   })
 
   it('P10: a former member for which the group waits is named with its exclusion, and no new roster is advised', () => {
     status.peers.pop()
     status.upMs = 61_000
-    status.rosters = [{ group: 'g', number: 3, members: status.peers.map(({ peer }) => peer), awaited: [THIRD] }]
+    status.rosters = [
+      {
+        group: 'g',
+        number: 3,
+        members: status.peers.map(({ peer }) => peer),
+        awaited: [THIRD],
+        disputed: false,
+        excluded: []
+      }
+    ]
     change(second, { phase: 'waiting', target: 3, since: 1, why: { kind: 'permit', peers: [] } })
     const { fleetProblems } = assess(status, [])
     assert.deepEqual(
@@ -139,12 +140,9 @@ describe('problems that are easy to miss', () => {
     }
   })
 
-  it('a peer is said to run an earlier release only if its annex shows that', () => {
-    delete second.reportsAll
-    assert.match(findUnobserved(status)[0]!.text, /an earlier release/)
-    second.name = null
+  it('a peer whose annex has not arrived is a gap in the status', () => {
+    second.release = null
     assert.match(findUnobserved(status)[0]!.text, /no report has arrived/)
-    assert.doesNotMatch(JSON.stringify(findUnobserved(status)), /earlier release/)
   })
 
   it('X9: a version that needs "upstart finish" is shown once all members run it, and until it is finished or replaced', () => {
@@ -196,7 +194,7 @@ describe('problems that are easy to miss', () => {
     assert.deepEqual(lookAt(15), [`unreachable/${second.peer} 15`, `unreachable/${THIRD} 13`])
   })
 
-  it('J3: several faults of one kind from an earlier release are all shown', () => {
+  it('several faults of one kind without an id are all shown', () => {
     second.faults = ['a', 'b'].map((text) => ({ kind: 'setting', grade: 'bad', text, fix: '' }))
     assert.equal(concerns().length, 2)
   })
@@ -204,7 +202,9 @@ describe('problems that are easy to miss', () => {
   describe('of secrets and volumes', () => {
     const FILE = '/etc/upstart-peer/shop.env'
     const SENDING = /^send the secrets: upstart secrets FILE --host p3/
-    beforeEach(() => Object.assign(status.log[1]!, { fromServiceFile: true, secretsFile: FILE }))
+    beforeEach(() =>
+      Object.assign(status.log[1]!, { fromServiceFile: true, application: 'release', secretsFile: FILE })
+    )
 
     it('C68: a host that fails alone is advised to get the secrets before a restart, if the service has any', () => {
       third.traffic = { IntSet: { version: 2, served: 900, perSecond: 5, recent: { calls: 500, failed: 500 } } }

@@ -33,19 +33,16 @@ describe('the ways on from a faulty version', () => {
   })
 
   it('generate nothing for a release from a service file, unless another service has to be replaced too', () => {
-    const release = { fromServiceFile: true as const }
+    const release = { fromServiceFile: true, application: 'release' } as const
     assert.deepEqual(listWays(release), ['deploy', 'undo'])
     assert.deepEqual(listWays({ ...release, aborted: true }), ['deploy', 'undo'])
     assert.deepEqual(listWays({ ...release, rollback: false }), ['deploy'])
     assert.deepEqual(listWays(release, release), ['wait 3'])
-    assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, aborted: true }), ['deploy'])
-    const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
-    // Release 0.5.0 does not say which versions belong to applications, and stops at every abort.
-    assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
-    assert.deepEqual(listWays({ ...release, application: 'release', aborted: true }, other), [
-      'deploy --service IntSet',
-      'undo --to 1'
+    assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, application: 'rollback', aborted: true }), [
+      'deploy'
     ])
+    const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
+    assert.deepEqual(listWays({ ...release, aborted: true }, other), ['deploy --service IntSet', 'undo --to 1'])
   })
 
   it('offer the rollback of a release only if its fault may reach clients', () => {

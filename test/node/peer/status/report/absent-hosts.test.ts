@@ -1,16 +1,16 @@
 /** How the views of a status show a host that is offline, with and without `may-be-off` (SPEC C52). */
+
 import assert from 'node:assert/strict'
 import { unreachedMembers } from '../../../../../node/cli/doctor/reachability.ts'
 import { statusText } from '../../../../../node/cli/monitoring/status-text.ts'
 import { acceptsFollowers } from '../../../../../node/cli/monitoring/wait.ts'
 import { EventTracker } from '../../../../../node/peer/daemon/history/event-tracker.ts'
 import { buildPeerRows } from '../../../../../node/peer/dashboard/page/status-summary.ts'
-import { withRemedies } from '../../../../../node/peer/status/problems/earlier-releases.ts'
 import { withAllowedAbsences } from '../../../../../node/peer/status/report/absent-hosts.ts'
 import type { PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
 import { formatRemedy } from '../../../../../src/remedy.ts'
 import { defaultSchedule } from '../../../../../src/schedule/dsl.ts'
-import { FakeFleet, MEMBERS } from '../../../cli/fake-fleet.ts'
+import { assessed, FakeFleet, MEMBERS } from '../../../cli/fake-fleet.ts'
 import { loadPageText } from '../../dashboard/page-text.ts'
 import { assertOneVerdict } from '../one-verdict.ts'
 
@@ -33,7 +33,7 @@ function tills(...changes: Change[]): Status {
   const lastSeenAt = new Date(Date.parse(status.at) - 10 * HOUR_MS).toISOString()
   Object.assign(status.peers[1]!, { connected: false, missed: true, lastSeenAt, mayBeOffMs: 72 * HOUR_MS })
   for (const change of changes) change(status.peers[1]!, status)
-  return withRemedies(withAllowedAbsences(status))
+  return assessed(withAllowedAbsences(status))
 }
 
 const withoutSetting: Change = (absent) => delete absent.mayBeOffMs
@@ -117,7 +117,7 @@ describe('C52: an absent host', () => {
   it('is named as the obstacle if another member needs it for a permit', () => {
     const { forecast } = tills(behind, (absent, status) => {
       status.log[1] = { ...status.log[0]!, ...HEAD, schedules: { IntSet: defaultSchedule() } }
-      status.rosters = [{ group: 'g', number: 1, members: [...MEMBERS] }]
+      status.rosters = [{ group: 'g', number: 1, members: [...MEMBERS], disputed: false, excluded: [] }]
       const why = { kind: 'permit', peers: [absent.peer] }
       Object.assign(status.peers[0]!.objects['IntSet']!, { version: 1, target: 2, phase: 'waiting', why })
     })

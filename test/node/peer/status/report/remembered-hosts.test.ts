@@ -1,10 +1,11 @@
 /** How the status judges hosts that the queried peer knows only from its disk (SPEC O31). */
+
 import assert from 'node:assert/strict'
 import { peerFindings } from '../../../../../node/cli/doctor/peer-checks.ts'
 import { findFleetObstacle } from '../../../../../node/peer/status/health/patch-gate.ts'
 import { assess } from '../../../../../node/peer/status/problems/assessment.ts'
 import type { Status } from '../../../../../node/peer/status/report/status.ts'
-import { FakeFleet } from '../../../cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
 /** The queried peer has restarted, and has heard from neither of two other hosts. */
 function afterRestart(upMs: number): Status {
@@ -22,7 +23,7 @@ describe('remembered hosts in the status', () => {
   })
 
   it('C50: doctor gives the remedy of the status, and no other one for the same hosts', async () => {
-    const status = { ...afterRestart(60_000), addresses: [], neighbours: [], joined: true }
+    const status = assessed({ ...afterRestart(60_000), addresses: [] })
     const findings = await peerFindings({ own: { status, aheadMs: 0 }, neighbours: [], release: status.release })
     const fixes = findings.filter(({ grade }) => grade === 'bad').map(({ mend }) => mend)
     assert.deepEqual(fixes, [findUnreachable(status)!.fix])
@@ -32,7 +33,7 @@ describe('remembered hosts in the status', () => {
     const status = afterRestart(60_000)
     for (const peer of status.peers) peer.group = 'shops'
     assert.match(findFleetObstacle(status)!, /cannot be reached/)
-    status.rosters = [{ group: 'shops', number: 2, members: [status.peer] }]
+    status.rosters = [{ group: 'shops', number: 2, members: [status.peer], disputed: false, excluded: [] }]
     assert.doesNotMatch(findFleetObstacle(status) ?? '', /cannot be reached/)
   })
 })

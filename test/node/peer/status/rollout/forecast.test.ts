@@ -1,11 +1,10 @@
 /** The forecast of a roll-out in small fleets whose peers publish the facts of their waits (SPEC C51). */
+
 import assert from 'node:assert/strict'
 import { summarizeForecast } from '../../../../../node/cli/deploy/deploy-summary.ts'
 import { statusText } from '../../../../../node/cli/monitoring/status-text.ts'
 import { forecastDeployment } from '../../../../../node/cli/rollout/obstacles.ts'
 import { formatForecast } from '../../../../../node/peer/status/health/headline.ts'
-import { withRemedies } from '../../../../../node/peer/status/problems/earlier-releases.ts'
-import { waitOf } from '../../../../../node/peer/status/report/peer-status.ts'
 import type { Status } from '../../../../../node/peer/status/report/status.ts'
 import type { ReportedWait } from '../../../../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
@@ -14,7 +13,7 @@ import { advise, formatCommand, option, step, upstart, usualOptions } from '../.
 import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../../../src/upgrade/manifest.ts'
 import { shortened } from '../../../../../src/waiting-times.ts'
-import { FakeFleet, MEMBERS } from '../../../cli/fake-fleet.ts'
+import { assessed, FakeFleet, MEMBERS } from '../../../cli/fake-fleet.ts'
 import { loadPageText } from '../../dashboard/page-text.ts'
 import { assertOneVerdict, assertWordingIsIgnored } from '../one-verdict.ts'
 
@@ -47,8 +46,8 @@ function fleetOf(states: State[], schedule = FREELY): Status {
   }))
   for (const one of status.tally.objects[0]!.versions)
     one.run = peers.filter(({ objects }) => objects.IntSet.version === one.version).length
-  const rosters = [{ group: 'g', number: 1, members: [...MEMBERS] }]
-  return withRemedies({ ...status, head: HEAD, peers, rosters, pauses: states.includes(PAUSED) ? [HOLD] : [] })
+  const rosters = [{ group: 'g', number: 1, members: [...MEMBERS], disputed: false, excluded: [] }]
+  return assessed({ ...status, head: HEAD, peers, rosters, pauses: states.includes(PAUSED) ? [HOLD] : [] })
 }
 
 const BEHIND_PAUSED_CANARY = [PAUSED, waits('canary', { deadline: SOON_S }, CANARY)]
@@ -116,7 +115,7 @@ describe('C51: the forecast', () => {
         if (purpose !== undefined) peer.turn = { purpose, stage: 'recovering', since, basis: 'alone' }
       }
       told.tally.objects[0]!.leftMs = 240_000
-      const status = withRemedies(told)
+      const status = assessed(told)
       assert.deepEqual([status.forecast!.state, status.forecast!.outcome], ['waiting', null])
       const [first] = statusText(status).split('\n')
       assert.doesNotMatch(first!, /upgrad|left/)
@@ -130,7 +129,7 @@ describe('C51: the forecast', () => {
     const since = Math.floor(Date.parse(told.at) / 1000) - 60
     told.peers[1]!.objects['IntSet']!.serving = false
     told.peers[1]!.turn = { purpose: 'maintenance', stage: 'working', since, basis: 'alone' }
-    const status = withRemedies(told)
+    const status = assessed(told)
     const { state, until } = status.forecast!
     assert.deepEqual([state, Date.parse(until!)], ['waiting', 1000 * since + shortened(LONGEST_TURN_MS)])
     assert.match(formatForecast(status.forecast!), /planned maintenance, and is awaited until 2030/)
@@ -142,16 +141,16 @@ describe('C51: the forecast', () => {
     const since = Math.floor(Date.parse(told.at) / 1000)
     told.peers[1]!.objects['IntSet']!.since = since
     Object.assign(told.log.at(-1)!, { servers: [{ object: 'IntSet' }] })
-    assert.doesNotMatch(statusText(withRemedies(told)), /^no member/)
+    assert.doesNotMatch(statusText(assessed(told)), /^no member/)
     told.peers[0]!.turn = { purpose: 'maintenance', stage: 'working', since, basis: 'permit' }
-    assert.match(statusText(withRemedies(told)), /^no member of IntSet is ready outside of a planned stop/)
+    assert.match(statusText(assessed(told)), /^no member of IntSet is ready outside of a planned stop/)
   })
 
   describe('S53: among independent hosts', () => {
     const independent = (...states: State[]): Status => {
       const status = fleetOf(states)
       status.log[1]!.hasIndependentHosts = true
-      return withRemedies(status)
+      return assessed(status)
     }
     const OFF: State = { missed: true }
     const independentRows: [string, State[], unknown[]][] = [
@@ -204,7 +203,7 @@ describe('C51: the forecast', () => {
   it('names the time until which the hook of another member may delay its turn', () => {
     const status = fleetOf([DONE, waits('permit', {}, MEMBERS[0]!)])
     status.peers[0]!.turn = { purpose: 'restart', stage: 'handing over', since: SOON_S - 600, deadline: SOON_S }
-    assert.partialDeepStrictEqual(withRemedies(status).forecast, { state: 'moving', until: SOON })
+    assert.partialDeepStrictEqual(assessed(status).forecast, { state: 'moving', until: SOON })
   })
 
   it('is not broken by a turn whose times are not dates', () => {
@@ -212,7 +211,7 @@ describe('C51: the forecast', () => {
     assert.equal(turnSchema.safeParse({ ...turn, deadline: turn.since }).success, false)
     const status = fleetOf([DONE, { missed: true }])
     status.peers[1]!.turn = turn
-    assert.equal(Date.parse(withRemedies(status).forecast!.until!) - Date.parse(status.at), LONGEST_TURN_MS)
+    assert.equal(Date.parse(assessed(status).forecast!.until!) - Date.parse(status.at), LONGEST_TURN_MS)
   })
 
   it('needs the operator if an unready server waits for the canary that it holds up, but not if it may go first', () => {
@@ -221,7 +220,7 @@ describe('C51: the forecast', () => {
       const hidden = { kind, deadline: SOON_S, peers: [CANARY] }
       Object.assign(status.peers[1]!, { conditions: { IntSet: 'unready' }, waits: { IntSet: hidden } })
       if (isListedFirst) status.peers.reverse()
-      return withRemedies(status).forecast!.state
+      return assessed(status).forecast!.state
     }
     for (const isListedFirst of [false, true]) {
       const states = ['canary', 'permit'].map((kind) => stateFor(kind, isListedFirst))
@@ -251,21 +250,21 @@ describe('C51: the forecast', () => {
       assert.deepEqual(verdictFor(awaiting([SECOND], 2), awaiting([FIRST], 2)), ['waiting', null])
     })
 
-    it('J3: crashing members of an earlier release are assumed to wait for each other, if the schedule needs a permit', () => {
+    it('crashing members that do not say whom they await are assumed to wait for each other, if the schedule needs a permit', () => {
       const states = [crashing({ until: SOON_S }), crashing({ until: SOON_S })]
       assert.deepEqual(verdictOn(fleetOf(states, ROLLING)), ['needs-operator', null])
       assert.deepEqual(verdictOn(fleetOf(states, FREELY)), ['waiting', null])
     })
 
-    it('two unready servers block each other, whichever release they run, unless one of them needs no permit', () => {
+    it('two unready servers block each other, unless one of them needs no permit', () => {
       const verdictFor = (publish: (other: string) => ReportedWait | undefined) => {
         const hanging: State = { serving: false, reason: 'it hangs', why: undefined }
         const status = fleetOf([hanging, hanging], ROLLING)
         for (const peer of status.peers) {
           const wait = publish(peer.peer === FIRST ? SECOND : FIRST)
-          Object.assign(peer, { conditions: { IntSet: 'unready' }, waits: wait && { IntSet: wait } })
+          Object.assign(peer, { conditions: { IntSet: 'unready' }, waits: wait ? { IntSet: wait } : {} })
         }
-        return verdictOn(withRemedies(status))
+        return verdictOn(assessed(status))
       }
       const permit = (other: string) => ({ kind: 'permit', peers: [other] })
       const awaited = (peers: string[]) => (other: string) => ({ ...permit(other), awaits: { peers, limit: 1 } })
@@ -274,39 +273,20 @@ describe('C51: the forecast', () => {
         verdictFor((other) => awaited([other])(other)),
         BLOCKED
       )
-      assert.deepEqual(verdictFor(permit), BLOCKED, 'release 0.5.0')
+      assert.deepEqual(verdictFor(permit), BLOCKED, 'a full annex omits the members')
       assert.deepEqual(
         verdictFor(() => undefined),
         BLOCKED,
-        'release 0.4.0'
+        'a full annex omits the wait'
       )
       assert.equal(verdictFor(awaited([]))[1], null)
     })
   })
 
-  it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {
-    const stateFor = (reason: string) => {
-      const status = fleetOf([DONE, { ...waits('manual'), reason }])
-      delete status.peers[1]!.waits
-      return withRemedies(status).forecast!.state
-    }
-    const reasons = ['waits for approval', 'waits for approval; until 2030-01-01T12:09:00Z at the latest']
-    assert.deepEqual(reasons.map(stateFor), ['needs-operator', 'waiting'])
-  })
-
-  it('J3: a failed adoption is read from the sentence only if the peer publishes no facts', () => {
-    const reason = 'waits for the data of the service (the last try failed: no shelves)'
-    const { peers } = fleetOf([waits('adoption', { hasFailed: true }), { ...waits('adoption'), reason }])
-    const failures = () => peers.map((one) => waitOf(one, 'IntSet').hasFailed)
-    assert.deepEqual(failures(), [true, undefined])
-    for (const peer of peers) delete peer.waits
-    assert.deepEqual(failures(), [undefined, true])
-  })
-
   it('ignores the facts in an annex that is about an earlier wait', () => {
     const status = fleetOf([DONE, waits('manual')])
     status.peers[1]!.waits = { IntSet: { kind: 'canary', deadline: SOON_S } }
-    assert.equal(withRemedies(status).forecast!.state, 'needs-operator')
+    assert.equal(assessed(status).forecast!.state, 'needs-operator')
   })
 
   const forecastNext = (status: Status) => {

@@ -14,6 +14,13 @@ const SOAKS = `canaries: 1 of 1 run version 2; soaks until 2030-01-01T12:00:42Z 
 
 const waits = (kind: string, reason: string, ...peers: string[]) => ({ reason, why: { kind, peers } })
 
+/** Returns the times of a wait that the peer would publish next to this reason. */
+function publishWait({ why, reason }: ObjectRecord): PeerStatus['waits'] {
+  const read = (pattern: RegExp): number | undefined => Date.parse(pattern.exec(reason)?.[1] ?? '') / 1000 || undefined
+  const times = { until: read(/(?:until|starts at) (\S+Z)/), deadline: read(/; from (\S+Z)/) }
+  return why === undefined ? {} : { IntSet: { kind: why.kind, ...times } }
+}
+
 /** Returns the status of the peers `web-1` and `web-2` during the upgrade to version 2. */
 function statusOf(first: Partial<ObjectRecord>, second: Partial<ObjectRecord>, more: Partial<Status> = {}): Status {
   const { status } = new FakeFleet()
@@ -21,6 +28,7 @@ function statusOf(first: Partial<ObjectRecord>, second: Partial<ObjectRecord>, m
   for (const [at, peer] of status.peers.entries()) {
     Object.assign(peer, { name: `web-${at + 1}`, head: { version: 2, hash: 'b'.repeat(64) } })
     Object.assign(peer.objects['IntSet']!, at === 0 ? first : second)
+    peer.waits = publishWait(peer.objects['IntSet']!)
   }
   return { ...status, ...more }
 }
@@ -69,7 +77,15 @@ describe('what a peer is doing during a roll-out', () => {
   })
 
   it('tells a canary from the peers that wait for it, and for its soak', () => {
-    const step = { text: '', state: 'now' as const, peers: { known: 1, run: 0 }, reason: '', dueAt: null }
+    const step = {
+      text: '',
+      title: '',
+      constraints: [],
+      state: 'now' as const,
+      peers: { known: 1, run: 0 },
+      reason: '',
+      dueAt: null
+    }
     const rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps: [step] }]
     const chosen = waits('canary', `is chosen as a canary; the upgrade starts at 2030-01-01T12:00:09Z${DEADLINE}`)
     assert.deepEqual(shown(statusOf(chosen, waits('canary', `waits for canaries${DEADLINE}`, FIRST), { rollouts })), [

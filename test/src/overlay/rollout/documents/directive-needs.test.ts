@@ -241,23 +241,6 @@ describe('T20: dropped directives', function () {
     assert.deepEqual([held.length, offered], [MAX_DIRECTIVES, []])
   })
 
-  it('still reach a peer of an earlier release that needs their overrides, and its limit asks for an update', () => {
-    const fleet = new Fleet()
-    const entry = fleet.release('interrupted')
-    for (let count = 0; count < 3; count++) fleet.order(entry, 'interrupted')
-    fleet.remove('b')
-    fleet.addHost('old', false)
-    fleet.run(60_000)
-    assert.equal(fleet.peer('old').queries.directives.length, 3)
-    for (let count = 3; count < MAX_DIRECTIVES; count++) fleet.order(entry, 'interrupted')
-    fleet.run(60_000)
-    assert.match(fleet.direct({ what: 'later' }), /^Oversize.* on old .*upstart host update/s)
-    fleet.step('old', { type: 'annex', fields: { dropsDirectives: true } })
-    fleet.run(SETTLE_MS)
-    assert.deepEqual(fleet.inForce, [1, 1])
-    fleet.order(entry, 'succeeded')
-  })
-
   it('never repeat or block a run in random histories @long', () => {
     for (let seed = 1; seed <= 4; seed++) {
       const random = new Generator(seed, 1)

@@ -128,16 +128,4 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     assert.deepEqual([peer.makeRoom(), peer.stored], [true, [3, 4]])
     assert.deepEqual([peer.makeRoom(), peer.makeRoom(), peer.stored], [true, false, [4]])
   })
-
-  it('B10: older releases stay while a peer of an earlier release is known', () => {
-    const peer = new ReleasePeer()
-    peer.step({ type: 'connected', peer: 'peer-n' })
-    peer.step({ type: 'message', from: 'peer-n', message: { kind: 'neighbour', what: 'ask', urgent: true } })
-    peer.hear('peer-old')
-    peer.release(4)
-    peer.passes(HOUR_MS)
-    assert.deepEqual(peer.stored, [1, 2, 3, 4, 5])
-    while (peer.makeRoom());
-    assert.deepEqual(peer.stored, [2, 3, 4, 5])
-  })
 })

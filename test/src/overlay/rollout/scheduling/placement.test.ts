@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { checkPlacements } from '../../../../../node/cli/deploy/deploy-placement.ts'
 import { statusText } from '../../../../../node/cli/monitoring/status-text.ts'
-import { confirmHasten } from '../../../../../node/cli/rollout/hasten-warning.ts'
 import { checkHostRemoval } from '../../../../../node/cli/rollout/remove-from-host.ts'
 import { FIGURES } from '../../../../../node/peer/dashboard/metrics.ts'
 import { unreadiness } from '../../../../../node/peer/dashboard/readiness.ts'
@@ -106,20 +105,6 @@ describe('a service that only some hosts run (SPEC P8)', () => {
     hosts.ship('Mail', { constraints: IN_TURNS })
     const { state, peers } = forecast(hosts.status(), '3')
     assert.deepEqual([hosts.versions('Mail'), state, peers], [[1, 3], 'needs-operator', ['peer-b']])
-  })
-
-  it('C51: a peer of release 0.5.0 that waits for the other host is told to update', () => {
-    const hosts = new ServiceHosts({ 'peer-a': '0.5.0' })
-    hosts.ship('Mail')
-    hosts.ship('Shelf', { when: ON_A })
-    hosts.ship('Mail', { when: manual(), constraints: IN_TURNS })
-    const status = hosts.status('peer-b')
-    status.log[2]!.ordered = ['approve']
-    status.fleetProblems = []
-    for (const { objects } of status.peers) objects['Mail']!.why = { kind: 'permit', peers: ['peer-b'] }
-    const { state, text, remedy } = forecast(status, '3')
-    assert.match(text, /counts .*peer-b as down, because that host does not run Shelf/)
-    assert.deepEqual([state, remedy[0]!.steps[0]!.command!.argv.slice(1)], ['needs-operator', ['host', 'update']])
   })
 
   it('S10: a host without an application does not install an earlier release that was for all hosts', () => {
@@ -326,21 +311,6 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
     const { status } = withWaitingVersion('0.9.0')
     const host = status.peers.find(({ peer }) => peer === 'peer-b')!
     assert.deepEqual(remediesOf(status, host, 'Shelf', host.objects['Shelf']!), [])
-  })
-
-  it('"hasten" warns if it runs an earlier release, and asks in a terminal', async () => {
-    const hasten = async (release: string, answer?: string) => {
-      const { status, hash } = withWaitingVersion(release)
-      let printed = ''
-      const error = (text: string) => {
-        printed += text
-      }
-      await confirmHasten(status, hash, { out: error, error, ask: async () => answer })
-      return printed
-    }
-    for (const release of ['0.9.0', '0.10.0']) assert.equal(await hasten(release, 'no'), '')
-    for (const answer of [undefined, 'yes']) assert.match(await hasten('0.8.0', answer), /Shelf .*peer-b.* empty copy/)
-    await assert.rejects(hasten('0.8.0', 'no'), { code: 'NotConfirmed' })
   })
 })
 
