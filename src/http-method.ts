@@ -50,3 +50,6 @@ export const HAS_WEAK_CHECK = Symbol.for('upstart-peer.has-weak-check')
 export const HEALTH_STATUS = Symbol.for('upstart-peer.health-status')
 /** Django responds with this status to a `Host` that it does not know, before it looks at the path. */
 export const BAD_REQUEST = 400
+
+/** The method is declared concurrent because only the program knows which requests change its state (SPEC Y8). */
+export const HTTP_METHODS = { http: { kind: 'mutator', concurrent: true } } as const

@@ -71,3 +71,11 @@ export interface InPlaceTransform {
 
 /** @throws Error if the transform certainly cannot run on this host */
 export type MakeInPlace = (context: InPlaceContext) => InPlaceTransform
+
+/** Creates a transform function that works in place. The host calls only its property `IN_PLACE`. */
+export function inPlace(make: MakeInPlace): () => never {
+  const refuse = (): never => {
+    throw new Error('this migration works only in place')
+  }
+  return Object.assign(refuse, { [IN_PLACE]: make })
+}

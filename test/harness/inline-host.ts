@@ -1,7 +1,7 @@
 /**
  * A host for tests that runs hosted code inside the test's own process, which takes less time than starting processes. Code that hangs
- * also stops the test, and a kill only drops the object, whose code may continue to run. Like a peer of release 0.5.0, it runs an
- * application with the copy in its bundle, which refuses later features such as `smokeTest`. A test of those needs real processes.
+ * also stops the test, and a kill only drops the object, whose code may continue to run. It does not read the description of an
+ * application, so a test of a feature that only the description has, such as `smokeTest`, needs real processes.
  */
 import type { Socket } from 'node:net'
 import type { Encoded } from '../../node/base/encoding/encoded-value.ts'
@@ -38,7 +38,9 @@ import {
   runSchedule
 } from '../../node/peer/runtime/object-runtime.ts'
 import { Transform } from '../../node/peer/runtime/transform.ts'
+import { applicationOf, rollbackTo } from '../../node/platform/applications/sandbox/application.ts'
 import { APPLICATION_STEPS } from '../../node/platform/applications/sandbox/application-steps.ts'
+import { PEER_RUNTIME } from '../../node/platform/applications/sandbox/runtime-offer.ts'
 import { CallError } from '../../src/errors.ts'
 import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -53,6 +55,7 @@ export class InlineHost implements Host {
 
   constructor(options: InlineHostOptions = {}) {
     this.#settings = { ...HOST_DEFAULTS, ...options }
+    Object.assign(globalThis, { [PEER_RUNTIME]: { applicationOf, rollbackTo } })
   }
 
   async warm(plan: ObjectPlan, outward: Outward): Promise<ObjectProcess> {

@@ -14,6 +14,7 @@ import {
   HAS_WEAK_CHECK,
   HEALTH_PATH,
   HEALTH_STATUS,
+  HTTP_METHODS,
   PROGRAM_ADDRESS,
   START_EARLY,
   UNPACK_EARLY
@@ -111,9 +112,6 @@ export function objectOf(
   }
   return ProgramOfClass
 }
-
-/** The method is declared concurrent because only the program knows which requests change its state (SPEC Y8). */
-const HTTP_METHODS = { http: { kind: 'mutator', concurrent: true } } as const
 
 /**
  * Owns one program's process. It starts and stops the process, checks its health, and forwards calls to it. If the process

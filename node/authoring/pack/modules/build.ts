@@ -10,7 +10,6 @@ import { pathToFileURL } from 'node:url'
 import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../../src/errors.ts'
 import { pathSchema } from '../../../../src/names.ts'
-import { PACKAGE_DIRECTORY } from '../../../base/startup/package.ts'
 import { BUNDLED_ENTRY_POINTS } from '../../../base/types/own-package.ts'
 import { ROOT_MARK } from '../../../peer/process-protocol/root-mark.ts'
 import { keysInModules } from '../checks/secrets.ts'
@@ -33,49 +32,9 @@ const CORE = resolve(import.meta.dirname, '../../../../src')
 type Own = 'copied' | 'linked'
 
 const APPLICATION_ENTRY = `../node/platform/applications/sandbox/compiled-entry${EXTENSION}`
-/** The name of the module that has that entry point and everything that it imports. No file has this name. */
-const APPLICATION_RUNTIME = 'application-runtime.js'
 
 const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
 const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' }
-
-/** esbuild keeps only the positions that a module's own map has. A full map of the runtime would take 40% of each bundle. */
-const LEAST_MAP = JSON.stringify({ version: 3, sources: [`upstart-peer:${APPLICATION_RUNTIME}`], mappings: 'AAAA' })
-
-/**
- * The first build starts esbuild's process, which is written in Go, and by default spends a third of a small build on garbage
- * collection. The setting is removed again, so that it does not reach the user's own build.
- */
-function withRareCollection<Result>(startBuild: () => Result): Result {
-  if ('GOGC' in process.env) return startBuild()
-  process.env['GOGC'] = '500'
-  try {
-    return startBuild()
-  } finally {
-    delete process.env['GOGC']
-  }
-}
-
-let applicationRuntime: Promise<Uint8Array> | undefined
-
-/**
- * Builds the code that the modules of every application contain. A release and its rollback both need it, and it takes most of
- * their build time, so it is built once, and `deploy` starts that ahead.
- */
-export function buildApplicationRuntime(): Promise<Uint8Array> {
-  applicationRuntime ??= withRareCollection(() =>
-    build({
-      ...TARGET,
-      absWorkingDir: PACKAGE_DIRECTORY,
-      entryPoints: [join(CORE, APPLICATION_ENTRY)],
-      write: false,
-      logLevel: 'silent',
-      define,
-      footer: { js: `//# sourceMappingURL=data:application/json;base64,${btoa(LEAST_MAP)}` }
-    })
-  ).then(({ outputFiles }) => outputFiles[0]!.contents)
-  return applicationRuntime
-}
 
 const ownPackage = (own: Own): Plugin => ({
   name: 'upstart-peer',
@@ -92,9 +51,7 @@ const ownPackage = (own: Own): Plugin => ({
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
     for (const namespace of ['program', 'generated'])
-      onResolve({ filter: /^upstart-peer\/application$/, namespace }, () =>
-        core(own === 'copied' ? APPLICATION_RUNTIME : APPLICATION_ENTRY)
-      )
+      onResolve({ filter: /^upstart-peer\/application$/, namespace }, () => core(APPLICATION_ENTRY))
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same
     // modules as imports by package name.
@@ -102,8 +59,8 @@ const ownPackage = (own: Own): Plugin => ({
       const inside = relative(CORE, join(resolveDir, path))
       return inside.startsWith('..') ? null : core(inside)
     })
-    onLoad({ filter: /.*/, namespace: 'upstart-peer' }, async ({ path }) => ({
-      contents: path === APPLICATION_RUNTIME ? await buildApplicationRuntime() : readFileSync(join(CORE, path)),
+    onLoad({ filter: /.*/, namespace: 'upstart-peer' }, ({ path }) => ({
+      contents: readFileSync(join(CORE, path)),
       loader: EXTENSION === '.ts' ? 'ts' : 'js',
       resolveDir: dirname(join(CORE, path))
     }))

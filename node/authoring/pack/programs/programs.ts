@@ -9,11 +9,7 @@ import { basename, join, relative } from 'node:path'
 import { hasCode } from '../../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
 import { pathSchema } from '../../../../src/names.ts'
-import {
-  type ApplicationProgram,
-  compiledCopyOf,
-  listFeatures
-} from '../../../../src/upgrade/application/application-description.ts'
+import { type ApplicationProgram, compiledCopyOf } from '../../../../src/upgrade/application/application-description.ts'
 import { archiveOf, decodeModule } from '../../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../../src/upgrade/program.ts'
 import { listOf } from '../../../library/program/archived-files.ts'
@@ -309,8 +305,7 @@ export function findApplication(shipped: PackedProgram | undefined): Application
 function applicationCall(program: ApplicationProgram, packed: PackedFiles): WrapperCall {
   // An application's packages are installed like any other files, because `migrate` and `revert` need them too.
   const files = JSON.stringify({ ...packed, trees: [] })
-  const requires = JSON.stringify(listFeatures(program.application))
-  const values = [JSON.stringify(compiledCopyOf(program)), BUNDLE, files, requires]
+  const values = [JSON.stringify(compiledCopyOf(program)), BUNDLE, files]
   const imports = ["import { applicationOf } from 'upstart-peer/application'\n"]
   return { imports, made: `applicationOf(${values.join(', ')})` }
 }

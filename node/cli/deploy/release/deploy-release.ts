@@ -6,7 +6,6 @@ import { type FleetUpgrades, ReleaseHistory } from '../../../authoring/applicati
 import { chooseHosts } from '../../../authoring/application/release-hosts.ts'
 import { planRelease, type Release, type ReleaseOptions } from '../../../authoring/application/release-plan.ts'
 import type { ServiceFile } from '../../../authoring/application/service-file.ts'
-import { buildApplicationRuntime } from '../../../authoring/pack/modules/build.ts'
 import { prepareInspection } from '../../../authoring/pack/modules/module-exports.ts'
 import { withScratchDirectory } from '../../../base/files/temporary-directories.ts'
 import { findRemovedName } from '../../../peer/status/rollout/upgrade-end.ts'
@@ -36,7 +35,8 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using _connection = steps.keepConnection()
   await using reader = new FleetReader(steps)
   await using background = new BackgroundWork(output)
-  preparePacking(background)
+  // That process starts while the command waits for the fleet.
+  prepareInspection()
 
   const { from, fromVersion } = steps.options
   if (fromVersion !== undefined && from === undefined) throw conflict('--from-version needs --from')
@@ -80,12 +80,6 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch))
     return output.finish(await delivery.send(packed))
   })
-}
-
-/** Other processes do this work while the command waits for the fleet. The packing finds their results, or repeats their failure. */
-function preparePacking(background: BackgroundWork): void {
-  prepareInspection()
-  background.add('building the runtime', buildApplicationRuntime())
 }
 
 /** Whether the schedule waits for a certain version of a service, which may be a release of any age. */

@@ -1,17 +1,17 @@
 /**
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
- * migration and rollback are generated. The peer runs this code, and bundles contain a copy (`compiled-entry.ts`).
+ * migration and rollback are generated. The peer runs this code, and bundles only call it (`compiled-entry.ts`).
  */
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../../../src/error-codes.ts'
-import { FIRST_INSTALLATION, START_EARLY, UNPACK_EARLY } from '../../../../src/http-method.ts'
+import { FIRST_INSTALLATION, UNPACK_EARLY } from '../../../../src/http-method.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import type { Volumes } from '../../../../src/upgrade/application/volumes.ts'
 import type { ObjectProgram } from '../../../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../../../src/versions/author-api.ts'
-import { IN_PLACE, type MakeInPlace } from '../../../../src/versions/in-place-transform.ts'
+import { inPlace } from '../../../../src/versions/in-place-transform.ts'
 import { makeDirectories, moveDurably } from '../../../base/files/directories.ts'
 import { removeTreeSync } from '../../../base/files/removed-trees.ts'
 import { PACKAGES } from '../../../base/files/state-files.ts'
@@ -189,12 +189,4 @@ export const codeOf = (Class: object): ApplicationCode | undefined => (Class as 
  */
 export function rollbackTo(Former: object, newer: ApplicationCommands, archive: OlderCode['archive'], version: number) {
   return inPlace((context) => new ApplicationRollback(newer, { code: codeOf(Former), archive, version }, context))
-}
-
-/** A peer that does not know `IN_PLACE` calls `START_EARLY` while the old version is still serving, and so fails without downtime. */
-export function inPlace(make: MakeInPlace): () => never {
-  const refuse = (): never => {
-    throw new Error('a version from a service file needs upstart-peer 0.5.0 or newer; update this peer')
-  }
-  return Object.assign(() => refuse(), { [IN_PLACE]: make, [START_EARLY]: refuse })
 }

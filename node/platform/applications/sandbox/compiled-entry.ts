@@ -1,43 +1,58 @@
 /**
- * The entry point of the modules that `pack` generates for an application (SPEC Y34). It hands each call to the peer, so that an
- * update of the peer also fixes the versions that are already installed. Peers of release 0.5.0 offer no such code, and run the copy
- * that is compiled into the bundle.
+ * The stub that `pack` compiles into the modules of an application (SPEC Y34). It hands each call to the peer, so that an update of
+ * the peer also fixes the versions that are already installed.
+ *
+ * Commands import these modules too, to learn their methods. They offer no runtime, and get placeholders that refuse to run.
  */
-import { START_EARLY } from '../../../../src/http-method.ts'
-import { IN_PLACE, type MakeInPlace } from '../../../../src/versions/in-place-transform.ts'
-import * as compiled from './application.ts'
+import { HTTP_METHODS } from '../../../../src/http-method.ts'
+import type { ObjectProgram } from '../../../../src/upgrade/program.ts'
+import { IN_PLACE, inPlace, type MakeInPlace } from '../../../../src/versions/in-place-transform.ts'
 import { historyOf, readMigration } from './application-record.ts'
 import { hasOlderData, type ReturnTarget } from './due-migration.ts'
 import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
 
-const offered = (globalThis as { [PEER_RUNTIME]?: ApplicationRuntime })[PEER_RUNTIME]
+const findRuntime = (): ApplicationRuntime | undefined =>
+  (globalThis as { [PEER_RUNTIME]?: ApplicationRuntime })[PEER_RUNTIME]
 
-export const rollbackTo: ApplicationRuntime['rollbackTo'] = (offered ?? compiled).rollbackTo
+function refuse(): never {
+  throw new Error(
+    'this module belongs to an application, but its bundle has no description of it; deploy the application again'
+  )
+}
+
+/** Returns a class that declares what the peer's class for this program declares. */
+function createPlaceholder(program: ObjectProgram) {
+  class Placeholder {
+    static methods = { ...program.methods, ...(program.http ? HTTP_METHODS : {}) }
+    static interchangeable = program.interchangeable
+    static calls = program.calls
+    static upgrade = refuse
+    constructor() {
+      refuse()
+    }
+  }
+  for (const method of Object.keys(Placeholder.methods))
+    Object.defineProperty(Placeholder.prototype, method, { value: refuse })
+  return Placeholder
+}
+
+export function applicationOf(...[program, bundle, packed]: Parameters<ApplicationRuntime['applicationOf']>) {
+  return findRuntime()?.applicationOf(program, bundle, packed) ?? createPlaceholder(program)
+}
+
+export const rollbackTo: ApplicationRuntime['rollbackTo'] = (...args) => findRuntime()?.rollbackTo(...args) ?? refuse
 
 const makerOf = (transform: object): MakeInPlace => (transform as { [IN_PLACE]: MakeInPlace })[IN_PLACE]
 
 /**
- * Creates the transform function of a rollback that `undo` has built (SPEC U42). It only chooses between two transform functions that
- * the peers of all releases have.
+ * Creates the transform function of a rollback that `undo` has built (SPEC U42). It only chooses between two transform functions of
+ * the peer.
  * @param Former the class of the target
  */
 export function returnTo(Former: { upgrade: object }, newer: Parameters<typeof rollbackTo>[1], target: ReturnTarget) {
   const restore = rollbackTo(Former, newer, undefined, target.version)
-  return compiled.inPlace((context) => {
+  return inPlace((context) => {
     const isOlder = hasOlderData(historyOf(readMigration(context.original)), context.from, target)
     return makerOf(isOlder ? Former.upgrade : restore)(context)
   })
-}
-
-/** @param requires the features in the version's description, all of which the compiled copy lacks */
-export function applicationOf(
-  ...[program, bundle, packed, requires = []]: [...Parameters<ApplicationRuntime['applicationOf']>, requires?: string[]]
-): ReturnType<ApplicationRuntime['applicationOf']> {
-  const Class = (offered ?? compiled).applicationOf(program, bundle, packed)
-  if (offered !== undefined || requires.length === 0) return Class
-  const refuse = (): never => {
-    throw new Error(`this version needs ${requires.join(', ')}, which this upstart-peer lacks; update this peer`)
-  }
-  // A peer calls this method while the old version is still serving, so the failure causes no downtime.
-  return Object.assign(Class, { [START_EARLY]: refuse })
 }

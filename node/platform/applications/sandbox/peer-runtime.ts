@@ -11,7 +11,7 @@ import { applicationOf, rollbackTo } from './application.ts'
 import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
 
 /**
- * Makes the modules that are imported from now on use this code instead of their compiled copy.
+ * Makes the modules that are imported from now on use this code.
  * @param described the application as its description has it, which takes precedence over the copy in the module
  */
 export function offerRuntime(

@@ -1,11 +1,14 @@
 /** SPEC Y34: a peer runs an application as its description has it, and uses the compiled copy only for earlier bundles. */
 import assert from 'node:assert/strict'
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildFiles } from '../../../../node/authoring/pack/modules/build.ts'
+import { inspect, type Statics, staticsOf } from '../../../../node/authoring/pack/modules/module-exports.ts'
 import { filesOf } from '../../../../node/base/sqlite/object-state.ts'
+import type { PackedFiles } from '../../../../node/library/program/installation.ts'
 import type { LinkPlan } from '../../../../node/peer/process-protocol/host.ts'
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
+import { applicationOf } from '../../../../node/platform/applications/sandbox/application.ts'
 import {
   type ApplicationProgram,
   DESCRIPTION_FILE,
@@ -78,7 +81,14 @@ describe('Y34: the source of the application that a peer runs', function () {
     assert.deepEqual(await run({ requires: ['time-limits'], stopMs: 9_000 }), { trace, stopMs: 9_000 })
   })
 
-  it('a bundle without a description is installed too, and gets the times of release 0.5.0', async () => {
-    assert.deepEqual(await run(undefined), { trace: 'migrate compiled\ncommand compiled compiled', stopMs: 4_000 })
+  it('the module is a stub, which declares the methods of the application wherever it is imported', async () => {
+    const module = join(bundle, MODULE)
+    assert.ok(statSync(module).size < 20_000, `${statSync(module).size} bytes`)
+    const [found] = (await inspect([{ role: 'class', path: module, name: MODULE }])) as [Statics]
+    const real = staticsOf(applicationOf(saying('compiled'), bundle, {} as PackedFiles))
+    for (const field of ['methods', 'calls', 'interchangeable'] as const) assert.deepEqual(found[field], real[field])
+    assert.deepEqual(found.implemented, ['http'])
   })
+
+  it('the stub refuses to run without a description', () => assert.rejects(run(undefined), /belongs to an application/))
 })
