@@ -14,7 +14,7 @@ export interface CensusError {
   rmsError: number
   /** The number of sampled peers that had an estimate. */
   readings: number
-  /** Whether the schedule of a sampled peer has read its estimate. Absent from results that earlier releases wrote. */
+  /** Whether the schedule of a sampled peer has read its estimate. */
   isRead?: boolean
 }
 

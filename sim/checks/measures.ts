@@ -18,7 +18,6 @@ export const NEVER = Number.MAX_SAFE_INTEGER
 
 export interface Percentiles {
   p50: number
-  /** Absent from results that earlier releases wrote. */
   p95?: number
   p99: number
   p9999: number
@@ -28,7 +27,7 @@ export interface Percentiles {
 /** How many peers reached a stage of the upgrade, and when. If no peer did, all times are 0. */
 export interface Reached extends Percentiles {
   peers: number
-  /** How many peers should have reached the stage but did not, and the time of the last one that did. Absent from results of earlier releases. */
+  /** How many peers should have reached the stage but did not, and the time of the last one that did. */
   missing?: number
   lastMs?: number
 }

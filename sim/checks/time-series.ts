@@ -1,6 +1,6 @@
 /** Keeps a bounded series of snapshots of the fleet, from which the report draws its charts. */
 
-/** A snapshot of the fleet. Results that earlier releases wrote lack the optional fields. */
+/** A snapshot of the fleet. */
 export interface Point {
   atMs: number
   /** The number of peers that have reached each stage of the newest upgrade. */
@@ -23,7 +23,7 @@ export interface Point {
   past?: number
   future?: number
   /** The number of peers that are not serving, for any reason. */
-  down?: number
+  down: number
   /** The number of peers that a partition separates from the largest part of the fleet. */
   cutOff?: number
   /** The most peers that were down at once since the previous point, for any reason and for an upgrade. */

@@ -4,7 +4,7 @@
  */
 
 export interface VersionCount {
-  /** A scenario counts its versions from 1. `number` is the one in the upgrade file, and results of earlier releases lack it. */
+  /** A scenario counts its versions from 1. `number` is the one in the upgrade file. */
   version: number
   number?: number
   /** The number of peers that ran the version, and the number that skipped it. */

@@ -45,7 +45,7 @@ export interface Availability {
   disallowed: number
   /** The number of calls that a simulation object served because the callee runs a different version. */
   simulated: number
-  /** Of those, the calls at an older and at a newer version than the callee's. Results of earlier releases lack both. */
+  /** Of those, the calls at an older and at a newer version than the callee's. */
   past: number
   future: number
   /** The number of calls that were served by a peer other than the first choice. */

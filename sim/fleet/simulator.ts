@@ -105,7 +105,7 @@ export interface Result {
   informed: Reached
   fetched: Reached
   upgraded: Reached
-  /** Each class on its own. Absent if there is only one, and from results that earlier releases wrote. */
+  /** Each class on its own. Absent if there is only one. */
   classes?: ClassResult[]
   /** Present if links are unlimited, so that the times of `fetched` are only those of the messages. */
   isDownloadUntimed?: true
@@ -119,7 +119,6 @@ export interface Result {
   /** The uptime of peers and services, counting downtime from any cause. */
   served: ServedTime
   mostDown: MostDown
-  /** Absent from results that earlier releases wrote. */
   partitions?: Partition[]
   load: LoadReport
   /** The mean number of bytes that a peer sent, and the number of duplicate broadcasts that peers received. */

@@ -18,7 +18,7 @@ export interface LineBytes {
   peers: number
   sentBytes: number
   receivedBytes: number
-  /** The peaks of the combined traffic on all links of this kind. Absent from results that earlier releases wrote. */
+  /** The peaks of the combined traffic on all links of this kind. */
   peakSent?: Peak
   peakReceived?: Peak
   /** The cost of the traffic. It is absent if the scenario gives no price. */

@@ -5,7 +5,6 @@ import { countUpgrading, NEVER, STAGES, type Stage } from '../checks/measures.ts
 import type { Point } from '../checks/time-series.ts'
 import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
-import { countDown, readStage } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
 import { countByName } from '../runs/reason-names.ts'
 import { formatVariant, shortenVariant, spreadOf } from '../runs/statistics.ts'
@@ -31,7 +30,7 @@ const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_
 /** Returns the median run of each variant. Runs are ranked by the time that 99% of their peers took to upgrade. */
 export function medianRuns(runs: readonly Run[]): Run[] {
   const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
-  const timeOf = ({ outcome }: Run): number => readStage(outcome, 'upgraded').p99
+  const timeOf = ({ outcome }: Run): number => outcome.upgraded.p99
   const compare = (a: Run, b: Run): number =>
     timeOf(a) - timeOf(b) || b.outcome.upgraded.peers - a.outcome.upgraded.peers
   return [...variants.values()].map((all) => {
@@ -76,7 +75,7 @@ function reachedLine(name: string, { curves, outcome }: Run, step: Stage): Line 
   const { share, quantilesMs } = curves.reached[step]
   const last = quantilesMs.length - 1
   const points = quantilesMs.map((ms, index): XY => [Math.max(SHORTEST_MS, ms), (index / last) * share])
-  if (!readStage(outcome, step).missing) return { name, points }
+  if (!outcome[step].missing) return { name, points }
   const endMs = Math.max(SHORTEST_MS, curves.points.at(-1)!.atMs - curves.acceptedAtMs)
   return { name, points: [...(last < 0 ? [[SHORTEST_MS, 0] as const] : points), [endMs, share]] }
 }
@@ -125,7 +124,7 @@ function versions({ outcome, curves: { points } }: Run): Plot {
 }
 
 function phases(points: readonly Point[]): Plot {
-  const upgrading = series('down for the upgrade', points, (point) => Math.min(countUpgrading(point), countDown(point)))
+  const upgrading = series('down for the upgrade', points, (point) => Math.min(countUpgrading(point), point.down))
   const cutOff = series('cut off by a partition', points, (point) => point.cutOff ?? 0)
   return {
     name: 'phases',
@@ -196,7 +195,11 @@ function withPeaks(line: Line, points: readonly Point[], peak: 'mostDown' | 'mos
 }
 
 const downLine = (name: string, points: readonly Point[]): Line =>
-  withPeaks(series(name, points, countDown), points, 'mostDown')
+  withPeaks(
+    series(name, points, ({ down }) => down),
+    points,
+    'mostDown'
+  )
 
 const finished = (point: Point): number => point.finished ?? point.calls
 

@@ -5,7 +5,6 @@ import { NEVER, type Reached } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import { UNNAMED } from '../scenario-file/schema.ts'
 import { describeCallers, UNTIMED_DOWNLOAD } from './assumptions.ts'
-import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
 import { numberOf } from './version-numbers.ts'
 
@@ -26,9 +25,8 @@ function nameUpgrade({ versions, services }: Outcome): string {
   return services === undefined ? version : `${version} of ${services.join(', ')}`
 }
 
-/** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
+/** Returns the summary. */
 export function formatBriefing(outcome: Outcome): string[] {
-  if (!hasPlanningMeasures(outcome)) return []
   const { peers, sites, callers, availability, mostDown, seed } = outcome
   const cut =
     mostDown.cutOff === undefined ? '' : `, ${mostDown.cutOff.toLocaleString('en')} of them only cut off by a partition`
@@ -36,7 +34,7 @@ export function formatBriefing(outcome: Outcome): string[] {
   const there = sites === undefined ? '' : ` at ${sites.sites.toLocaleString('en')} sites`
   const { start } = outcome
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
-  const upgraded = readStage(outcome, 'upgraded')
+  const upgraded = outcome.upgraded
   const reached = upgraded.peers === 0 ? 'no peer upgrades' : describeTimes(upgraded, at)
   const { served, longestOutageMs } = availability
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
@@ -64,7 +62,6 @@ function describeTimes({ p50, max, p95 = max, peers, missing }: Reached, at: (ms
 
 /** Returns those parts of the summary that the tables of the report lack. */
 export function formatOutline(outcome: Outcome): string[] {
-  if (!hasPlanningMeasures(outcome)) return []
   const isComplete = outcome.upgraded.peers === outcome.peers
   return [
     describeOrder(outcome),
@@ -77,7 +74,7 @@ export function formatOutline(outcome: Outcome): string[] {
 
 function describeDates(outcome: Outcome): string[] {
   const { start } = outcome
-  const upgraded = readStage(outcome, 'upgraded')
+  const upgraded = outcome.upgraded
   if (start === undefined || upgraded.peers === 0 || upgraded.missing) return []
   return [`When: from ${momentOf(start, start.injectedMs)} to ${momentOf(start, start.injectedMs + upgraded.max)}.`]
 }

@@ -35,7 +35,7 @@ export const studySchema = z.object({
 })
 export type Study = z.infer<typeof studySchema>
 
-const release: string = JSON.parse(readFileSync(findPackageJSON(import.meta.url)!, 'utf8')).version
+export const release: string = JSON.parse(readFileSync(findPackageJSON(import.meta.url)!, 'utf8')).version
 
 export const RANDOM_INPUTS: Inputs = { release, scenario: 'faults', files: {}, settings: 'faults' }
 

@@ -8,9 +8,12 @@ import { formatCount } from '../../src/format.ts'
 import { quoteWords } from '../../src/shell-words.ts'
 import { malformed, parseJson, readText } from '../scenario-file/input-files.ts'
 import { isKnownCommit } from './git-commit.ts'
-import { inputsSchema, MAX_RUNS, type Study, studySchema } from './identity.ts'
+import { inputsSchema, MAX_RUNS, release, type Study, studySchema } from './identity.ts'
 import { NO_CURVES, type Outcome, type Run } from './outcome.ts'
 import { formatVariant } from './statistics.ts'
+
+/** A run that a study has written, and that therefore says what it was made from. */
+type StudyRun = Run & { outcome: Required<Pick<Outcome, 'inputs' | 'study'>> }
 
 export interface Merged {
   /** The runs, ordered by variant and then by seed, as a single process would have run them. */
@@ -23,7 +26,7 @@ export interface Merged {
 
 /**
  * Merges the runs in files, and in the `.jsonl` files of directories and their subdirectories.
- * @throws Refusal Malformed if a file is damaged or too old, if there are no runs, or if they belong to different experiments
+ * @throws Refusal Malformed if a file is damaged or from another release, if there are no runs, or if they belong to different experiments
  */
 export async function mergeRuns(paths: readonly string[]): Promise<Merged> {
   const found = withSizes(await readRuns(paths))
@@ -62,13 +65,13 @@ export async function mergeRuns(paths: readonly string[]): Promise<Merged> {
   return {
     runs: ranked.map(({ run }) => run),
     doubts: listDoubts(found),
-    missing: listMissing(outcomes, runs.size)
+    missing: listMissing(outcomes)
   }
 }
 
 interface Found {
   file: string
-  run: Run
+  run: StudyRun
 }
 
 async function readRuns(paths: readonly string[]): Promise<Found[]> {
@@ -91,7 +94,7 @@ async function listFiles(path: string): Promise<string[]> {
 }
 
 /** Skips the lines that contain no run, and the unfinished last line that a killed shard may leave. @throws Refusal Malformed */
-export function parseRuns({ file, text }: { file: string; text: string }): Run[] {
+export function parseRuns({ file, text }: { file: string; text: string }): StudyRun[] {
   const lines = text.split('\n')
   const last = lines.at(-1)!
   if (last.startsWith('{') && !isJson(last)) lines.pop()
@@ -111,11 +114,9 @@ function isJson(text: string): boolean {
 }
 
 /** Lists what a run was made from. All runs that have the same subject must agree on its value. */
-function listInputs({ inputs, variant, scenario }: Outcome): [subject: string, value: string][] {
+function listInputs({ inputs, variant }: StudyRun['outcome']): [subject: string, value: string][] {
   const swept = Object.keys(variant).length === 0 ? '' : ` for ${formatVariant(variant)}`
-  if (inputs === undefined) return [[`the name of the scenario${swept}`, scenario]]
   return [
-    ['the release of upstart-peer', inputs.release],
     ['the scenario', inputs.scenario],
     ...Object.entries(inputs.files).map(([name, hash]): [string, string] => [`the contents of ${name}`, hash]),
     [`the options or their files${swept}`, inputs.settings]
@@ -137,33 +138,18 @@ function refuseMixture(found: readonly Found[]): void {
 }
 
 function listDoubts(found: readonly Found[]): string[] {
-  const doubts: string[] = []
-  const earlier = found.find(({ run }) => run.outcome.inputs === undefined)
-  if (earlier !== undefined && found.some(({ file }) => file !== earlier.file))
-    doubts.push(`${earlier.file} is from a release that did not record its inputs; check that all shards had the same`)
   const commits = new Set(found.map(({ run }) => run.outcome.commit).filter(isKnownCommit))
-  if (commits.size > 1)
-    doubts.push(`the runs were made by different commits of upstart-peer: ${[...commits].join(', ')}`)
-  return doubts
+  return commits.size > 1 ? [`the runs were made by different commits of upstart-peer: ${[...commits].join(', ')}`] : []
 }
 
-/** @param distinct the number of runs without duplicates */
-function listMissing(outcomes: readonly Outcome[], distinct: number): string[] {
-  const studies = Map.groupBy(outcomes, ({ study }) => study?.id)
-  const earlier = studies.get(undefined) ?? []
-  studies.delete(undefined)
-  const missing = [...studies.values()].flatMap((own) => {
+function listMissing(outcomes: readonly StudyRun['outcome'][]): string[] {
+  return [...Map.groupBy(outcomes, ({ study }) => study.id).values()].flatMap((own) => {
     // Any number of shards covers the study, and the highest one repeats the fewest runs.
-    const { study, run } = own.reduce((a, b) => (b.study!.shards > a.study!.shards ? b : a))
-    // An earlier release may have run the other shards, unless its runs are a complete study of their own.
-    const others = earlier.filter((one) => one.run.of === run.of)
-    const present = new Set([...own, ...(others.length < run.of ? others : [])].map((one) => one.run.number))
+    const { study, run } = own.reduce((a, b) => (b.study.shards > a.study.shards ? b : a))
+    const present = new Set(own.map((one) => one.run.number))
     const absent = Array.from({ length: run.of }, (_, index) => index).filter((index) => !present.has(index + 1))
-    return absent.length === 0 ? [] : [`${describeMissing(absent.length, run.of)}; ${adviseShards(study!, absent)}`]
+    return absent.length === 0 ? [] : [`${describeMissing(absent.length, run.of)}; ${adviseShards(study, absent)}`]
   })
-  const of = earlier.reduce((most, { run }) => Math.max(most, run.of), 0)
-  if (missing.length > 0 || of <= distinct) return missing
-  return [`${describeMissing(of - distinct, of)}; run the shards that did not finish again`]
 }
 
 const describeMissing = (runs: number, of: number): string =>
@@ -192,7 +178,7 @@ function withSizes(all: Found[]): Found[] {
   })
 }
 
-/** The fields that every release writes. */
+/** The fields without which a result counts as damaged. */
 const NEEDED = [
   'scenario',
   'variant',
@@ -210,22 +196,26 @@ const NEEDED = [
 const identitySchema = z.object({
   run: z.object({ number: z.int().min(1), of: z.int().min(1).max(MAX_RUNS) }),
   variant: z.record(z.string(), z.string()),
-  inputs: inputsSchema.optional(),
-  study: studySchema.optional()
+  inputs: inputsSchema,
+  study: studySchema
 })
 
-function parseRun(line: string, where: string): Run | undefined {
+function parseRun(line: string, where: string): StudyRun | undefined {
   const fix = 'run this shard again'
   const value = parseJson(where, line, fix) as (Omit<Partial<Run>, 'outcome'> & { outcome?: Outcome | string }) | null
   // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the whole line is the outcome object,
   // and its field `outcome` is a string.
   const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
   if (typeof outcome?.trace !== 'string') return undefined
-  if (outcome.run === undefined)
-    throw malformed(where, 'this result is from an earlier release and lacks required fields', fix)
+  // The same seed gives another trace in another release, so such runs are not samples of one experiment.
+  if (outcome.inputs?.release !== release) {
+    const writer = outcome.inputs?.release ?? '0.8.0 or earlier'
+    const problem = `this result is from upstart-peer ${writer}, but this is ${release}`
+    throw malformed(where, problem, 'run this shard again, or merge with the release that ran it')
+  }
   const { error } = identitySchema.safeParse(outcome)
   if (error !== undefined) throw malformed(where, `the field "${error.issues[0]!.path.join('.')}" is damaged`, fix)
   // In an outcome object, the field `peers` is their number.
   const peers = typeof value?.peers === 'object' ? { peers: value.peers } : {}
-  return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES, ...peers }
+  return { outcome: outcome as StudyRun['outcome'], curves: value?.curves ?? NO_CURVES, ...peers }
 }

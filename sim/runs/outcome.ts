@@ -35,7 +35,7 @@ export interface Place {
   of: number
 }
 
-/** What a run was made from, and the study that it is part of. Absent from results that earlier releases wrote. */
+/** What a run was made from, and the study that it is part of. */
 interface Origin {
   inputs?: Inputs
   study?: Study
@@ -81,15 +81,14 @@ export interface Outcome
   scenario: string
   variant: Variant
   run: Place
-  /** Absent from results that earlier releases wrote. */
   outcome?: End
-  /** The wall-clock start of the run, and when the latest upgrade was injected. Absent from results that earlier releases wrote. */
+  /** The wall-clock start of the run, and when the latest upgrade was injected. */
   start?: { at: string; timezone: string; injectedMs: number }
   /** The number of peers that try the latest upgrade first. Absent if the schedule has no canaries or waves. */
   first?: number
   /** The services of the upgrade files, if there are any. */
   services?: string[]
-  /** What the run has assumed about calls, and about upgrade files. Absent from results that earlier releases wrote. */
+  /** What the run has assumed about calls, and about upgrade files. */
   callers?: Callers
   assumptions?: string[]
   /** The settings of the run that are probably mistakes. Absent if there are none. */
@@ -111,11 +110,11 @@ export interface Outcome
   }
   /** The total cost of traffic. Absent if the scenario specifies no prices. */
   cost?: number
-  /** The traffic from the last injection until the last peer upgraded. Absent from results that earlier releases wrote. */
+  /** The traffic from the last injection until the last peer upgraded. */
   rollout?: { bytesPerPeer: number }
   /** The least times in which the bundle could have spread. Absent if no bandwidth limits that. */
   download?: DownloadBounds
-  /** The longest times among the peers that were up from the injection until that stage. Absent from results of earlier releases. */
+  /** The longest times among the peers that were up from the injection until that stage. */
   stayedUp?: { peers: number; informedMs: number | null; upgradedMs: number | null }
   /** Present if the peer that got the last upgrade first went down before half of the peers had its bundle. */
   lostSource?: true

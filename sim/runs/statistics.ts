@@ -1,7 +1,6 @@
 /** Computes the distribution of each measure over the runs of a variant. `measure-table.ts` presents the results. */
 import { NEVER, type Stage } from '../checks/measures.ts'
 import { peakRate } from '../network/traffic-meter.ts'
-import { readStage } from './earlier-releases.ts'
 import { hasFailed, type Outcome, type Variant } from './outcome.ts'
 
 export interface Spread {
@@ -31,23 +30,20 @@ export interface Summary {
 const timeOf =
   (stage: Stage, pick: (times: Outcome[Stage]) => number | undefined) =>
   (outcome: Outcome): number => {
-    const times = readStage(outcome, stage)
+    const times = outcome[stage]
     return times.peers === 0 && !times.missing ? Number.NaN : (pick(times) ?? Number.NaN)
   }
 
-/** The result of an earlier release does not say whether its missing peers stayed up. */
 const stayedUpTime =
   (stage: 'informed' | 'upgraded') =>
   (outcome: Outcome): number =>
-    readStage(outcome, stage).missing === outcome[stage].missing
-      ? (outcome.stayedUp?.[`${stage}Ms`] ?? Number.NaN)
-      : Number.NaN
+    outcome.stayedUp?.[`${stage}Ms`] ?? Number.NaN
 
 /** Returns the bad version that the largest number of peers tried. */
 const worstVersion = ({ versions }: Outcome) =>
   versions?.filter(({ isBad }) => isBad).toSorted((one, other) => other.tried - one.tried)[0]
 
-/** The measures that tables show, by name. NaN means that a value was not measured, for example in a run from an earlier release. */
+/** The measures that tables show, by name. NaN means that a value was not measured. */
 export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = {
   'informed.p50': timeOf('informed', (times) => times.p50),
   'informed.p95': timeOf('informed', (times) => times.p95),

@@ -6,7 +6,6 @@ import type { Reached } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { describeCallers, UNTIMED_DOWNLOAD } from './assumptions.ts'
-import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import { isKnownCommit } from './git-commit.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
 import { countByName } from './reason-names.ts'
@@ -15,7 +14,7 @@ import { numberOf } from './version-numbers.ts'
 /** Describes how a run ended, and how long the peers took to upgrade. */
 export function formatResult(outcome: Outcome): string {
   const { peers } = outcome
-  const upgraded = readStage(outcome, 'upgraded')
+  const upgraded = outcome.upgraded
   const { version } = outcome.versions?.at(-1) ?? {}
   const injected = version === undefined ? 'the upgrade' : `version ${numberOf(outcome.versions, version)}`
   const times =
@@ -68,9 +67,8 @@ export function formatSummary(outcome: Outcome): string {
   ].join('\n')
 }
 
-/** Returns the figures that the report also has in its tables. A run from an earlier release lacks them and gets no lines. */
+/** Returns the figures that the report also has in its tables. */
 export function formatFigures(outcome: Outcome): string[] {
-  if (!hasPlanningMeasures(outcome)) return []
   return [
     ...describeOrigins(outcome),
     ...describeBundle(outcome),
@@ -86,9 +84,8 @@ function describeOrigins({ start }: Outcome): string[] {
   ]
 }
 
-/** Returns what else matters for planning a roll-out. A run from an earlier release gets no lines here either. */
+/** Returns what else matters for planning a roll-out. */
 export function formatFindings(outcome: Outcome): string[] {
-  if (!hasPlanningMeasures(outcome)) return []
   return [
     ...describeDownload(outcome),
     ...describeClasses(outcome),
@@ -109,7 +106,7 @@ export function formatFindings(outcome: Outcome): string[] {
  * the upgrade itself.
  */
 function describeBundle(outcome: Outcome): string[] {
-  const fetched = readStage(outcome, 'fetched')
+  const fetched = outcome.fetched
   if (fetched.peers === 0) return []
   const never = fetched.missing ? `; ${fetched.missing} never got it` : ''
   const times = outcome.isDownloadUntimed ? `${never}; ${UNTIMED_DOWNLOAD}` : `, ${formatTimes(fetched)}${never}`

@@ -3,7 +3,6 @@ import type { VersionCount } from '../checks/version-history.ts'
 import type { Result } from '../fleet/simulator.ts'
 import { realVersion } from '../names.ts'
 
-/** Results of earlier releases may lack the versions. */
 export const numberOf = (versions: readonly VersionCount[] | undefined, version: number): number =>
   versions?.[version - 1]?.number ?? version
 

@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { createArchive } from '../../../node/peer/bundles/archive.ts'
 import { writeUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
 import { commaSeparated, simulate } from '../../../sim/cli/command-line.ts'
+import { RANDOM_INPUTS } from '../../../sim/runs/identity.ts'
 import type { Outcome } from '../../../sim/runs/outcome.ts'
 import { createProgressDisplay, formatProgress } from '../../../sim/runs/progress.ts'
 import { assignedShard, parseShard, runsOfShard } from '../../../sim/runs/shards.ts'
@@ -128,8 +129,16 @@ describe('sim/cli/command-line', () => {
     assert.match(clash.error, /^upstart: Usage: .*nonesuch: /)
   })
 
-  it('merge rejects contradictory runs, and files without runs', async () => {
-    const run = { scenario: 'x', variant: {}, run: { number: 1, of: 1 }, seed: 1, trace: 'a' }
+  it('merge rejects contradictory runs, files without runs, and the runs of another release', async () => {
+    const run = {
+      scenario: 'x',
+      variant: {},
+      run: { number: 1, of: 1 },
+      seed: 1,
+      trace: 'a',
+      inputs: RANDOM_INPUTS,
+      study: { id: 's', args: [], shards: 1 }
+    }
     const [a, b, c] = ['a', 'b', 'c'].map((name) => join(folder, name)) as [string, string, string]
     await writeFile(a, JSON.stringify(run))
     await writeFile(b, JSON.stringify({ ...run, trace: 'b' }))
@@ -141,10 +150,11 @@ describe('sim/cli/command-line', () => {
     assert.match((await say(['merge', a])).error, /^upstart: Malformed: .*seed 1 .*"peers"/)
     await writeFile(c, 'no json\n')
     assert.match((await say(['merge', c])).error, /c: line 1: not JSON/)
-    const { run: _, ...earlier } = run
-    for (const line of [earlier, { outcome: earlier, curves: {} }]) {
+    const { inputs, ...earlier } = run
+    const previous = { ...run, inputs: { ...inputs, release: '0.11.0' } }
+    for (const line of [earlier, previous, { outcome: previous, curves: {} }]) {
       await writeFile(c, JSON.stringify(line))
-      assert.match((await say(['merge', a, c])).error, /Malformed: .*c: line 1: .*earlier release/)
+      assert.match((await say(['merge', c])).error, /Malformed: .*c: line 1: .*from upstart-peer 0\.(8|11)\.0/)
     }
   })
 
@@ -370,18 +380,6 @@ describe('sim/cli/command-line', () => {
       said.join(''),
       /^upstart: TypeError: broken in two lines \(at command-line\.test\.[jt]s:\d+\); .*\bbug\b.*\n$/
     )
-  })
-
-  it('results of earlier releases can be merged, and their missing measures are omitted', async () => {
-    const { lines } = await say(['--peers', '2', '--json', '--set', 'upgrades.0.at=5s'])
-    const { served, refused, longestOutageMs, outageAtMs, ...availability } = lines[0].availability
-    const { mostDown, load, lines: traffic, versions, changed, ...earlier } = lines[0]
-    const file = join(folder, 'earlier.jsonl')
-    await writeFile(file, [1, 2].map((seed) => `${JSON.stringify({ ...earlier, availability, seed })}\n`).join(''))
-    const merged = await say(['merge', file, '--details', '--out', join(folder, 'merged')])
-    assert.deepEqual([merged.code, merged.error], [0, ''])
-    assert.match(merged.out, /All calls +[\d,]+ calls/)
-    assert.doesNotMatch(merged.out, /uptime|Successful|NaN|undefined/)
   })
 
   it('a shard is selected by a flag, by Kubernetes or by Slurm, and each run belongs to exactly one shard', () => {

@@ -152,13 +152,6 @@ describe('M84: the charts of a report', function () {
     assert.doesNotMatch(timed.outcome.assumptions!.join(), /migration/)
   })
 
-  it('can be drawn from the points of earlier releases', () => {
-    const points = run.curves.points.map(
-      ({ finished, disallowed, past, future, cutOff, mostDown, mostUpgrading, ...old }) => old
-    )
-    assert.doesNotMatch(renderReport([{ outcome, curves: { ...run.curves, points } }], '', '').html, /NaN|undefined/)
-  })
-
   it('have a bounded series, which keeps its ends and its peak', () => {
     let atMs = 0
     const series = new TimeSeries((): Point => ({ ...run.curves.points[0]!, atMs, mostDown: atMs === 60 ? 9 : 0 }))

@@ -41,20 +41,13 @@ describe('sim/runs: a stalled run', () => {
     assert.deepEqual([p50, p95, max, peers], [30, NEVER, NEVER, 3])
   })
 
-  it('meets no limit on the last peer, also in the form that release 0.8.0 wrote', () => {
+  it('meets no limit on the last peer', () => {
     const limits = ['upgraded.max <= 4h', 'upgraded.p99 < 4h', 'stayedUp.upgradedMs <= 4h']
     assert.deepEqual([unmet(whole, ...limits), unmet(stalled, 'informed.max <= 4h')], [[], []])
     assert.deepEqual(
       unmet(stalled, ...limits),
       limits.map((one) => `${one}: too many peers never got that far`)
     )
-    const { peers, lastMs: ms = 0, rounds } = stalled.outcome.upgraded
-    const upgraded = { peers, p50: ms, p95: ms, p99: ms, p9999: ms, max: ms, rounds }
-    const outcome = { ...stalled.outcome, upgraded, stayedUp: { peers, informedMs: 1, upgradedMs: ms } }
-    assert.equal(unmet({ outcome }, ...limits).length, 3)
-    const { missing: _, ...informed } = outcome.informed
-    const withDeparted = { ...outcome, informed, peers: outcome.peers + 1 }
-    assert.deepEqual(unmet({ outcome: withDeparted }, 'informed.max <= 4h'), [])
   })
 
   it('does not count peers that are gone, or that the schedule leaves out', () => {
