@@ -45,8 +45,6 @@ export function exactContext<Context extends ObjectContext>(Class: unknown, cont
   const object = (className: string, target?: CallTarget) =>
     calledObject((method, args) => call(className, method, args, target))
   const state = exactStore(context.state)
-  // On peers that run either of the first two releases, `object` was added by `completed` and cannot be redefined. It needs no
-  // wrapper on those peers, because it calls `context.call`.
   for (const [name, value] of Object.entries({ state, call, object }))
     Reflect.defineProperty(context, name, field(value))
   return context

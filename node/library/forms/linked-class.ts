@@ -14,10 +14,10 @@ import {
 } from '../../../src/versions/form-methods.ts'
 import { checkWait, type HostWaitOptions, STORED_PREFIXES } from '../../../src/versions/wait-options.ts'
 import { refusalBy } from '../conversions/author-functions.ts'
-import { completed, withContext } from './earlier-releases.ts'
 import { isStateForm, type StateForm } from './form.ts'
 import { type LinkState, StoredState, storedPrefixesIn, type Validator } from './link-state.ts'
 import { acceptRequests, carriersOf } from './requests.ts'
+import { withContext } from './with-context.ts'
 
 export type AnyClass = (new (
   context: any
@@ -132,8 +132,7 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
     static [CLASS] = own
     static [SAME_AS] = like
     readonly #state: LinkState
-    constructor(given: ObjectContext) {
-      const context = completed(given)
+    constructor(context: ObjectContext) {
       const state = new StoredState(context.state, context.version, like)
       // The same class may also be used as a hand-written simulation object.
       const isObject = !('delegate' in context)

@@ -8,7 +8,6 @@ import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { exact, exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_MARK, FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
-import { completed } from './earlier-releases.ts'
 import { Conversion, DERIVED, type StateForm } from './form.ts'
 import { type LinkState, StateView } from './link-state.ts'
 import {
@@ -108,7 +107,7 @@ class Simulation {
   #changeMethod = 'formChange'
 
   constructor(context: SimulationContext, plan: Plan) {
-    this.context = completed(context)
+    this.context = context
     this.#plan = plan
   }
 
