@@ -1,9 +1,8 @@
 /** Lists the files that a commit has in a directory, and the other files there that git does not ignore (SPEC U31). */
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import { attempt, Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, system } from '../../../src/remedy.ts'
-import { decodeText } from '../../../src/text-decoding.ts'
 import { isFile } from '../pack/programs/file-trees.ts'
 import { askGit, findTop, listFromGit, listTree, MODES, resolveCommit } from './git.ts'
 
@@ -36,41 +35,23 @@ export class Listing {
   }
 }
 
-/** Returns the patterns of a .gitignore that git cannot read, because it is in UTF-16 or has lone carriage returns. */
-function readMisreadPatterns(file: string): string[] {
-  if (!isFile(file)) return []
-  const bytes = readFileSync(file)
-  if (!bytes.includes(0) && !/\r(?!\n|$)/.test(bytes.toString('latin1'))) return []
-  // A file that PowerShell has appended to has two encodings.
-  const decoded = attempt(() => decodeText(file, bytes))
-  const lines = (decoded instanceof Refusal ? bytes.toString() : decoded).replaceAll('\0', '').split(/[\r\n]+/)
-  return lines.map((line) => line.trimEnd()).filter((line) => line !== '' && !line.startsWith('#'))
-}
-
-/** Rewrites a pattern of a directory's .gitignore for the command line, where patterns start at the top of the work tree. */
-function fromTop(pattern: string, directory: string): string {
-  const [, negation, body = ''] = /^(!?)(.*)$/s.exec(pattern)!
-  const prefix = join('/', directory.replaceAll(/[\\*?[]/g, '\\$&'), '/')
-  const isAnchored = body.slice(0, -1).includes('/')
-  return `${negation}${prefix}${isAnchored ? body.replace(/^\//, '') : `**/${body}`}`
+/** Git would apply none of the patterns of such a file, so the release would ship what its author meant to exclude. */
+function refuseMisread(file: string): void {
+  if (!isFile(file) || !/\0|\r(?!\n|$)/.test(readFileSync(file, 'latin1'))) return
+  throw new Refusal('Malformed', `git cannot read ${file}, because it is in UTF-16 or has lone carriage returns`, {
+    fix: 'save it as UTF-8, with Unix or Windows line ends'
+  })
 }
 
 /** Lists the untracked files that are not ignored. A nested repository is one entry, which ends with a slash. */
 async function listUntracked(directory: string, tracked: readonly string[]): Promise<string[]> {
-  const command = ['ls-files', '-z', '--others', '--exclude-standard']
-  const untracked = await listFromGit(directory, command)
+  const untracked = await listFromGit(directory, ['ls-files', '-z', '--others', '--exclude-standard'])
   const top = findTop(directory)!
   const below = [...tracked, ...untracked].filter((path) => path.endsWith('/.gitignore'))
   const places = below.map((path) => join(directory, dirname(path)))
   for (let at = directory; at !== top; at = dirname(at)) places.push(at)
-  // The last pattern that matches decides, so the files of outer directories come first.
-  const patterns = [top, ...places.sort()].flatMap((place) =>
-    readMisreadPatterns(join(place, '.gitignore')).map((one) => `--exclude=${fromTop(one, relative(top, place))}`)
-  )
-  if (patterns.length === 0) return untracked
-  // A negation on the command line would also override the files that git can read.
-  const kept = new Set(await listFromGit(directory, [...command, ...patterns]))
-  return untracked.filter((path) => kept.has(path))
+  for (const place of [top, ...places]) refuseMisread(join(place, '.gitignore'))
+  return untracked
 }
 
 /** An entry of `ls-files -t --stage`. The tag S marks a file that need not be in the work tree. */

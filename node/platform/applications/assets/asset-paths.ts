@@ -2,9 +2,9 @@
  * Decides which files of a release are assets, and which request asks for which (SPEC Y42). A request is only ever looked up among
  * the paths that were found here, so nothing that a client sends becomes a part of a file name.
  */
-import type { AssetsDescription } from '../../../../src/upgrade/application/application-description.ts'
 
-const isWithin = (path: string, directory: string): boolean => path === directory || path.startsWith(`${directory}/`)
+import type { AssetsDescription } from '../../../../src/upgrade/application/application-description.ts'
+import { isWithin } from '../../../base/files/byte-paths.ts'
 
 /** Returns the paths at which clients get a regular file of a release. @param file its path in the application's directory */
 export function listAssetPaths({ directories, symlinks = [] }: AssetsDescription, file: string): string[] {

@@ -149,17 +149,22 @@ describe('a release and its commit', () => {
 
   const PATTERNS = ['# local', '', '*.sql', '!schema.sql', '/app/local/', '']
   const IGNORE_FILES = {
-    'Windows line ends': Buffer.from(PATTERNS.join('\r\n')),
     'lone carriage returns': Buffer.from(PATTERNS.join('\r')),
     'the encoding UTF-16': Buffer.from(`\u{feff}${PATTERNS.join('\r\n')}`, 'utf16le')
   }
   for (const [what, bytes] of Object.entries(IGNORE_FILES))
-    it(`U31: a .gitignore with ${what} is obeyed`, async () => {
+    it(`U31: a .gitignore with ${what} is refused`, async () => {
       whole.write({ '.gitignore': bytes })
       commit()
-      app.write({ 'db/dump.sql': '', 'db/schema.sql': '', 'local/a': '', 'lib/local/a': '' })
-      await assert.rejects(build(), /does not track: db\/schema\.sql, lib\/local\/a;/)
+      await assert.rejects(build(), /git cannot read .*\.gitignore.*save it as UTF-8/)
     })
+
+  it('U31: a .gitignore with Windows line ends is obeyed', async () => {
+    whole.write({ '.gitignore': PATTERNS.join('\r\n') })
+    commit()
+    app.write({ 'db/dump.sql': '', 'db/schema.sql': '', 'local/a': '', 'lib/local/a': '' })
+    await assert.rejects(build(), /does not track: db\/schema\.sql, lib\/local\/a;/)
+  })
 
   it("U31: the clone's own excludes hide only files that are not committed", async () => {
     commit({ 'a.ini': '', 'b.ini': '' })
