@@ -1,10 +1,6 @@
-/** What the daemon reads from the stores of earlier releases, and what it publishes only for peers of earlier releases (SPEC J3). */
+/** What the daemon publishes only for peers of earlier releases (SPEC J3). */
 import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
 import { failureRate, isConclusive } from '../../../src/schedule/traffic-comparison.ts'
-
-/** Earlier releases did not record whether a peer had joined its fleet. In their stores, any stored upgrade proves that it had. */
-export const hasJoinedUnderEarlierRelease = (snapshot: ReadonlyMap<string, unknown>): boolean =>
-  [...snapshot.keys()].some((key) => key.startsWith('entry/'))
 
 /**
  * Returns an object's failure rate in the format that earlier releases read, since they do not know the annex field `traffic`.

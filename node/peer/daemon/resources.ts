@@ -27,6 +27,7 @@ import { HostVolumes } from '../processes/volumes/host-volumes.ts'
 import { MountMemory } from '../processes/volumes/mount-memory.ts'
 import { listConfiguredPaths } from '../processes/volumes/own-directories.ts'
 import { storeFile } from '../store/data-directory.ts'
+import { migrateStore } from '../store/earlier-releases.ts'
 import { openStore, type Store } from '../store/store.ts'
 import { InstalledRelease } from './installed-release.ts'
 import { Listening, ownAddress } from './joining/default-listen-address.ts'
@@ -153,7 +154,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   return {
     options,
     store,
-    snapshot: store.read(),
+    snapshot: migrateStore(store, Date.now()),
     trust,
     key,
     entitlement,

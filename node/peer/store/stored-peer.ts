@@ -17,6 +17,7 @@ import { copyTree } from '../../base/files/mirror.ts'
 import { emptyDirectory } from '../../base/files/removed-trees.ts'
 import { withTemporaryDirectory } from '../../base/files/temporary-directories.ts'
 import { storeFile } from './data-directory.ts'
+import { convertValues } from './earlier-releases.ts'
 import { HINTS_KEY, type PeerHints } from './peer-hints.ts'
 import { changeCopy, readCopy } from './store.ts'
 
@@ -41,7 +42,8 @@ export class StoredPeer {
   readonly adoptions: ReadonlyMap<string, Adoption>
   readonly #snapshot: ReadonlyMap<string, unknown>
 
-  constructor(snapshot: ReadonlyMap<string, unknown>) {
+  constructor(values: ReadonlyMap<string, unknown>) {
+    const snapshot = convertValues(values, Date.now())
     this.#snapshot = snapshot
     this.peer = String(snapshot.get('identity') ?? '')
     this.fleet = String(snapshot.get('fleet') ?? '')

@@ -96,12 +96,9 @@ export interface ObjectState {
   discards?: number
   /** A failure of the current version means that the previous server was killed at the stop (`rollout/servers/server-kill.ts`). */
   failures: Failure[]
-  /**
-   * The counts of this peer's calls before the current version, or null if there were no calls. After a downgrade, release
-   * 0.1.0 copies this value into its record, where any other field makes the record invalid. Release 0.2.0 stored more fields here.
-   */
+  /** The counts of `baseline`, or null if there were no calls. Release 0.11.0 ignores a `baseline` that differs from them. */
   before?: Baseline | null
-  /** All statistics of those calls. An earlier release that commits an upgrade changes only `before`, so this value can be outdated. */
+  /** The statistics of this peer's calls before the current version. */
   baseline?: Baseline | null
   /** The last rehearsal, and the number of `retry` statements for its entry when it began. Release 0.3.0 stored no lists. */
   rehearsal?: {

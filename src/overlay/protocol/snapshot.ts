@@ -56,12 +56,12 @@ type Entries = readonly (readonly [key: string, value: unknown])[]
 export const entriesUnder = (snapshot: Snapshot, prefix: string): Entries =>
   snapshot.under?.(prefix) ?? [...snapshot].filter(([key]) => key.startsWith(prefix))
 
-/** Returns the stored state of each object. Fields that an earlier release did not store get their defaults. */
+/** Returns the stored state of each object. */
 export function keptObjects(snapshot: Snapshot): SmallMap<string, ObjectState> {
   const states = new SmallMap<string, ObjectState>()
   for (const [, value] of entriesUnder(snapshot, 'object/')) {
     const state = value as ObjectState
-    states.set(state.object, { ...emptyObject(state.object), ...state })
+    states.set(state.object, state)
   }
   return states
 }

@@ -39,7 +39,7 @@ import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
 import type { Kill } from './standing/guard-evidence.ts'
 import { ObjectTraffic, type TrafficOwner } from './traffic/own-traffic.ts'
-import { type StoredHistory, storedHistories } from './traffic/stored-history.ts'
+import { storedHistories, type TrafficHistory } from './traffic/traffic-history.ts'
 
 /** Each host waits this much longer than the host before it until it dials an awaited host, so that few hosts dial the same canary. */
 const CHECK_STEP_MS = 5_000
@@ -79,7 +79,7 @@ export class ObjectHost {
   /** This is undefined until the driver reports a deleted file. */
   deletedFiles: DeletedFiles | undefined
   #customSchedules: CustomSchedules | undefined
-  readonly #histories: ReadonlyMap<string, StoredHistory> | undefined
+  readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(

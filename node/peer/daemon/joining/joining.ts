@@ -15,8 +15,8 @@ import { withoutPeer } from '../../network/address-strings.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../../network/dial-failure.ts'
 import type { Network } from '../../network/network.ts'
 import { isAwayAsPlanned } from '../../status/report/turns.ts'
+import { JOINED } from '../../store/earlier-releases.ts'
 import type { Store } from '../../store/store.ts'
-import { hasJoinedUnderEarlierRelease } from '../earlier-releases.ts'
 
 /** The maximum number of peers whose last failure is remembered. It matches the number of dials that the core remembers. */
 const MAX_FAILURES = 512
@@ -248,15 +248,12 @@ export interface JoiningInit {
   now(): number
 }
 
-/** The store key that records whether the peer has joined. */
-const JOINED = 'joined'
 /** The time within which a member normally accepts a new peer that has no other neighbours. */
 const ACCEPT_MS = 15_000
 
 /** Returns true if the store shows that the peer has joined before. @param snapshot the contents of the store at startup */
 export function hasJoinedIn(snapshot: ReadonlyMap<string, unknown>): boolean {
-  if (snapshot.get(JOINED) === true || snapshot.has('contacts')) return true
-  return !snapshot.has(JOINED) && hasJoinedUnderEarlierRelease(snapshot)
+  return snapshot.get(JOINED) === true || snapshot.has('contacts')
 }
 
 /** Tracks whether this peer has ever joined its fleet. Joining is recorded durably before it is reported, and is never undone. */

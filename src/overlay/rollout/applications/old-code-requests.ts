@@ -7,14 +7,7 @@ import type { CallCounts } from '../../../schedule/traffic-comparison.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import {
-  addFailedRoutes,
-  type FailedRoutes,
-  fadeRoutes,
-  haveRecovered,
-  type LegacyFailedRoutes,
-  readLegacyFailures
-} from '../traffic/failed-routes.ts'
+import { addFailedRoutes, type FailedRoutes, fadeRoutes, haveRecovered } from '../traffic/failed-routes.ts'
 import type { RouteTable } from '../traffic/route-table.ts'
 import { type OldCodeWatch, watchOldCode } from './old-code.ts'
 
@@ -29,8 +22,7 @@ interface Requests {
   readonly state: 'working' | 'failing' | 'blamed'
 }
 
-/** Releases up to 0.8.0 store only `routes`, and need that field to read a verdict. */
-type StoredVerdict = Pick<Requests, 'version' | 'state'> & { failedRoutes?: FailedRoutes; routes: LegacyFailedRoutes }
+export type StoredVerdict = Omit<Requests, 'watch'>
 
 /** The calls from before the run, and the routes from before the window. */
 export interface EarlierTraffic {
@@ -38,32 +30,13 @@ export interface EarlierTraffic {
   readonly table: RouteTable
 }
 
-const decodeVerdict = ({
-  version,
-  state,
-  routes,
-  failedRoutes = readLegacyFailures(routes)
-}: StoredVerdict): Requests => ({
-  version,
-  state,
-  failedRoutes
-})
-
-const encodeVerdict = ({ version, state, failedRoutes }: Requests): StoredVerdict => ({
-  version,
-  state,
-  failedRoutes,
-  routes: { failed: failedRoutes }
-})
-
 export class OldCodeRequests {
   readonly #context: RequestsContext
   readonly #byObject: Map<string, Requests>
 
   constructor(context: RequestsContext, stored: unknown) {
     this.#context = context
-    const verdicts = Object.entries((stored ?? {}) as Record<string, StoredVerdict>)
-    this.#byObject = new Map(verdicts.map(([object, one]) => [object, decodeVerdict(one)]))
+    this.#byObject = new Map(Object.entries((stored ?? {}) as Record<string, StoredVerdict>))
     if (this.#byObject.size > 0) this.#publish()
   }
 
@@ -114,7 +87,7 @@ export class OldCodeRequests {
   }
 
   #commit(): void {
-    const stored = this.#listBlamed().map(([object, one]) => [object, encodeVerdict(one)])
+    const stored = this.#listBlamed().map(([object, { watch: _, ...verdict }]) => [object, verdict])
     if (stored.length > 0) this.#context.outbox.persist(OLD_CODE_VERDICTS, Object.fromEntries(stored))
     else this.#context.outbox.forget(OLD_CODE_VERDICTS)
     this.#publish()

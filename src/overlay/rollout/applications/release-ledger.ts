@@ -53,8 +53,6 @@ export class ReleaseLedger {
     this.#log = log
     this.#everServed = new Map(Object.entries(everServed))
     for (const [object, facts] of Object.entries(stored)) {
-      // An earlier release has stored only the facts.
-      for (const fact of facts) if (!isCorrected(fact)) this.#noteServed(object, fact)
       this.#facts.set(
         object,
         facts.filter((fact) => !isCorrected(fact))

@@ -36,8 +36,7 @@ const SOAK_ON_ALL_HOSTS_MS = 10 * 60_000
 
 export interface StoredMemory {
   facts: StoredReleases
-  /** Releases up to 0.9.0 neither store nor keep this field. */
-  served?: EverServed
+  served: EverServed
   /** For each release that is soaking (see `soakKeyOf`), how long this peer has watched it serve. */
   soaks: Record<string, Progress>
 }

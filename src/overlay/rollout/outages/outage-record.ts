@@ -2,7 +2,7 @@
 import { BEGUN, type ObjectState } from '../../protocol/lifecycle.ts'
 import type { OrderMark, RestartResult, Turn, TurnBasis } from '../../protocol/turn.ts'
 
-/** The snapshot key. The record extends the turn that release 0.3.0 stores there, so a downgraded peer keeps its permit too. */
+/** The snapshot key. */
 export const OUTAGE = 'member-turn'
 
 export type Stage = 'waiting' | 'handing over' | 'working' | 'reversing' | 'recovering'
@@ -95,41 +95,38 @@ export function isPlannedExit(
   return isInTime && interrupted === true && again !== true && cause === 'killed'
 }
 
-/** Releases up to 0.3.0 kept the permit of an upgrade with these flags. */
-type EarlierState = ObjectState & { awaitsReady?: true; isUnproven?: true; minReady?: 'pending' | 'crashed' }
+/** Continues an outage that a restart has interrupted, or begins one. @param upgrading the object whose upgrade had begun, if any */
+export function continueOutage(
+  held: OutageRecord | undefined,
+  upgrading: string | undefined,
+  permit: number,
+  since: number
+): OutageRecord {
+  const basis = permit > 0 ? 'permit' : 'down'
+  const known = held ?? { ...BLANK, stage: 'working', work: 'upgrade', purpose: 'upgrade', basis, permit, since }
+  const record: OutageRecord = known.stage === 'recovering' ? { ...known, stage: 'reversing' } : known
+  return upgrading === undefined ? record : { ...record, permit, objects: [...new Set([...record.objects, upgrading])] }
+}
 
 /**
- * Returns the record with which a peer starts, and moves what earlier releases stored in the objects into it.
+ * Returns the record with which a peer starts.
  * @param permit the attempt that the peer holds according to its disk, or 0
  */
 export function restoreOutage(
   held: OutageRecord | undefined,
-  objects: readonly { readonly state: EarlierState; persistState(state: ObjectState): void }[],
+  objects: readonly { readonly state: ObjectState }[],
   permit: number,
   since: number
 ): OutageRecord | undefined {
   // The pause of a backup does not outlast the objects' processes. Every such backup also contains its own turn.
-  let record = held && { ...BLANK, ...held, work: held.work ?? held.purpose }
-  if (record?.work === 'backup') record = undefined
-  const isStopping = (record?.stage as string) === 'stopping'
-  if (isStopping || (record?.stage === 'working' && (record.work === 'restart' || record.work === 'reload')))
-    record = { ...record!, stage: 'reversing', outcome: 'interrupted' }
-  for (const object of objects) {
-    const { awaitsReady, isUnproven, minReady, ...state } = object.state
-    const { object: name, current, phase, handedOver } = state
-    if ((awaitsReady ?? minReady) !== undefined) object.persistState(state)
-    const isUpgrading = current !== null && (BEGUN.has(phase.name) || (awaitsReady ?? minReady) !== undefined)
+  let record = held?.work === 'backup' ? undefined : held
+  if (record?.stage === 'working' && (record.work === 'restart' || record.work === 'reload'))
+    record = { ...record, stage: 'reversing', outcome: 'interrupted' }
+  for (const { state } of objects) {
+    const { object, current, phase, handedOver } = state
+    const isUpgrading = current !== null && BEGUN.has(phase.name)
     const isDrained = handedOver !== undefined && handedOver.isReported !== true
-    if (!isUpgrading && !isDrained) continue
-    // Release 0.3.0 stored a turn only after its hooks had agreed.
-    if (isDrained && held !== undefined && held.work === undefined && ['permit', 'alone'].includes(held.basis))
-      object.persistState({ ...state, handedOver: { ...handedOver, hasAgreed: true } })
-    const basis = permit > 0 ? 'permit' : 'down'
-    record ??= { ...BLANK, stage: 'working', work: 'upgrade', purpose: 'upgrade', basis, permit, since }
-    if (record.stage === 'recovering') record = { ...record, stage: 'reversing' }
-    if (isUpgrading) record = { ...record, permit, objects: [...new Set([...record.objects, name])] }
-    const trial = { hasBeenReady: isUnproven !== true, hasCrashed: minReady === 'crashed' }
-    if ((minReady ?? isUnproven) !== undefined) record = { ...record, trials: { ...record.trials, [name]: trial } }
+    if (isUpgrading || isDrained) record = continueOutage(record, isUpgrading ? object : undefined, permit, since)
   }
   return record
 }

@@ -41,14 +41,6 @@ interface FailedRoute extends CallCounts {
 /** The route with the most failures comes first. */
 export type FailedRoutes = readonly FailedRoute[]
 
-/** Releases up to 0.8.0 stored the routes in this form. */
-export interface LegacyFailedRoutes {
-  readonly failed: FailedRoutes
-}
-
-export const readLegacyFailures = (stored: LegacyFailedRoutes | undefined): FailedRoutes =>
-  stored?.failed.map((one) => ({ ...one, isLegacy: true })) ?? []
-
 const sum = (routes: readonly FailedRoute[], field: 'calls' | 'failed' | 'before' | 'after'): number =>
   routes.reduce((all, one) => all + one[field], 0)
 const totalOf = (routes: readonly FailedRoute[]): CallCounts => ({

@@ -61,7 +61,6 @@ import { askOlderHosts, listUncheckedWords, tellCanaries, toFindings } from './r
 import { maskRoute, RouteIds, revealsMore } from './route-names.ts'
 import { addWords, countRoutes, inheritRoutes, NO_ROUTES } from './route-table.ts'
 import { countKnownFailures, isUnsettled, type RouteCircumstances, reviewRoutes } from './route-watch.ts'
-import { decodeHistory, encodeHistory, type StoredHistory } from './stored-history.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -201,7 +200,7 @@ export class ObjectTraffic {
     owner: TrafficOwner,
     context: PeerContext,
     view: Pick<View, 'judged' | 'annexes'>,
-    stored?: StoredHistory,
+    stored?: TrafficHistory,
     runs?: Pick<MigrationRuns, 'ledger' | 'suspects'>
   ) {
     this.#runs = runs
@@ -209,7 +208,7 @@ export class ObjectTraffic {
     this.#context = context
     this.#view = view
     const entry = owner.state.current?.entry ?? ''
-    this.#history = stored?.entry === entry ? decodeHistory(stored, this.#ids) : emptyHistory(entry)
+    this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
     this.#stored = { served: this.#history.served, at: context.time }
     const table = this.#history.routeTable
     this.#routeFindings = table && toFindings(table, this.#ids, this.#areRoutesSoleCause)
@@ -230,8 +229,7 @@ export class ObjectTraffic {
   }
 
   get #baseline(): Baseline | undefined {
-    const { before, baseline } = this.#owner.state
-    return (baseline?.calls === before?.calls && baseline?.failed === before?.failed ? baseline : before) ?? undefined
+    return this.#owner.state.baseline ?? undefined
   }
 
   get #demands(): Demands {
@@ -713,7 +711,7 @@ export class ObjectTraffic {
 
   #persist(now: number): void {
     this.#stored = { served: this.#history.served, at: now }
-    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, encodeHistory(this.#history))
+    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, this.#history)
   }
 
   #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
@@ -742,7 +740,7 @@ const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 
 /** Returns the fields of an object's state that hold its baseline. */
 export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
-  baseline === undefined ? { before: null } : { before: pickCounts(baseline), baseline }
+  baseline === undefined ? { before: null, baseline: null } : { before: pickCounts(baseline), baseline }
 
 const CAUSE_FIELDS = ['fault', 'route', 'hadWorked', 'awaitsOnlyRoute'] as const
 type Cause = Pick<TrafficReport, (typeof CAUSE_FIELDS)[number]>

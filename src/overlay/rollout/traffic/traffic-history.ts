@@ -20,6 +20,7 @@ import {
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
 import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../../protocol/call-sample.ts'
+import { entriesUnder, type Snapshot, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
@@ -243,3 +244,10 @@ export function nextBaseline(
 }
 
 export const roundRate = (perSecond: number): number => Number(perSecond.toPrecision(2))
+
+/** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
+export function storedHistories(snapshot: Snapshot): Map<string, TrafficHistory> | undefined {
+  const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
+  if (entries.length === 0) return undefined
+  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), value as TrafficHistory]))
+}

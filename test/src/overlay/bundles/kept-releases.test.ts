@@ -1,6 +1,7 @@
 /** The code that real cores keep for `undo --to` (SPEC B13). */
 import assert from 'node:assert/strict'
 import { listReturnable } from '../../../../node/peer/status/remedies/rollback-choice.ts'
+import { convertValues } from '../../../../node/peer/store/earlier-releases.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import { RELEASE_FACTS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { ReleaseLedger } from '../../../../src/overlay/rollout/applications/release-ledger.ts'
@@ -65,12 +66,13 @@ describe('B13 the kept releases', () => {
     for (const host of HOSTS) {
       const { durable } = hosts.network.driver(host)
       const { facts, soaks } = durable.get(RELEASE_FACTS) as StoredMemory
-      // A running peer also learns the facts again, which would hide a ledger that ignores them.
-      assert.deepEqual(
-        new ReleaseLedger(hosts.network.peer(host).queries.log, facts).listEverServed('Shop'),
-        [6, 5, 4, 3]
-      )
-      durable.set(RELEASE_FACTS, { facts, soaks })
+      const converted = convertValues(new Map([[RELEASE_FACTS, { facts, soaks }]]), 0).get(
+        RELEASE_FACTS
+      ) as StoredMemory
+      // A running peer also learns the facts again, which would hide a conversion that ignores them.
+      const ledger = new ReleaseLedger(hosts.network.peer(host).queries.log, converted.facts, converted.served)
+      assert.deepEqual(ledger.listEverServed('Shop'), [6, 5, 4, 3])
+      durable.set(RELEASE_FACTS, converted)
       hosts.network.restart(host)
     }
     assert.deepEqual(listStoredLater(hosts), [1, 3, 4, 5, 6])

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
+import { convertValues } from '../../../../../node/peer/store/earlier-releases.ts'
 import { OUTAGE } from '../../../../../src/overlay/rollout/outages/outage-record.ts'
 import { OBJECT } from '../../lone-peer.ts'
 import { request, stageOf } from '../turn-steps.ts'
@@ -15,6 +16,7 @@ describe('the record of an outage (SPEC X21)', () => {
         if (writer !== 'this release') {
           member.durable.delete(OUTAGE)
           for (const [key, value] of Object.entries(DISKS[name])) member.durable.set(key, value)
+          for (const [key, value] of convertValues(member.durable, 0)) member.durable.set(key, value)
         }
         const { asking } = member.durable.get('permit') as { asking: number }
         const assertHolds = () =>

@@ -1,5 +1,6 @@
 /** The bounds of the table of routes, and what it exchanges with upstart-peer 0.8.0 (SPEC S65). */
 import assert from 'node:assert/strict'
+import { convertTraffic } from '../../../../../node/peer/store/earlier-releases.ts'
 import { hash53 } from '../../../../../src/overlay/protocol/record-signing.ts'
 import { DIVERTED, RouteWindow, routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
 import type { RouteFindings } from '../../../../../src/overlay/protocol/traffic-report.ts'
@@ -17,7 +18,6 @@ import {
   type RouteTable
 } from '../../../../../src/overlay/rollout/traffic/route-table.ts'
 import { type RouteCircumstances, reviewRoutes } from '../../../../../src/overlay/rollout/traffic/route-watch.ts'
-import { decodeHistory, encodeHistory } from '../../../../../src/overlay/rollout/traffic/stored-history.ts'
 import { emptyHistory } from '../../../../../src/overlay/rollout/traffic/traffic-history.ts'
 import { DEFAULT_WORSE } from '../../../../../src/schedule/traffic-comparison.ts'
 
@@ -124,11 +124,11 @@ describe('the routes of a fleet with upstart-peer 0.8.0', () => {
     const streak = { calls: 5, failed: 5, after: 0, firstAt: 0, lastAt: 0, fault: undefined, retries: 0 }
     const counted = { route, before: { calls: 50, failed: 0 }, usual: { calls: 0, failed: 0 }, streak }
     const stored = {
-      ...encodeHistory(emptyHistory('entry')),
+      ...emptyHistory('entry'),
       routeWatch: { routes: [counted], waived: [SHORT] },
       routes: { worked: [], failed: [{ route, calls: 5, failed: 5, before: 0, after: 0, at: 0 }] }
     }
-    const { routeTable, failedRoutes } = decodeHistory(stored, ids)
+    const { routeTable, failedRoutes } = convertTraffic(stored, ids)
     assert.deepEqual([reportedIn(routeTable!), findOpenRoute(failedRoutes!)], [[route], route])
     assert.ok(ids.covers(routeTable!.waived!, SHORT))
     assert.ok(ids.covers(reviewRoutes(routeTable!, circumstances({ retries: 1 })).waived!, DEEP))
