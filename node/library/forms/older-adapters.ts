@@ -73,9 +73,6 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
     )
 }
 
-/** Tells peers of releases before 0.9.0 to treat the simulation object as an ordinary hand-written one, although it has the form methods. */
-const PASSES_FORMS = Symbol.for('upstart-peer/forms/passes')
-
 /**
  * Wraps the past simulation object of a rolled-back version that did not change the format of the entries. The wrapper forwards
  * `formRead` and `formChange`, so that derived simulation objects can reach the state through it.
@@ -83,7 +80,6 @@ const PASSES_FORMS = Symbol.for('upstart-peer/forms/passes')
 export function passingForms(Past: AnyClass): AnyClass {
   const Extended = class extends Past {
     static override methods = { ...Past.methods, ...FORM_METHODS }
-    readonly [PASSES_FORMS] = true
     readonly #delegate: SimulationContext['delegate']
     constructor(context: SimulationContext) {
       super(context)

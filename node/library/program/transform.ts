@@ -13,7 +13,6 @@ import { removeFile } from '../../base/files/removed-trees.ts'
 import { checkEarly } from './early-check.ts'
 import { hostVariables } from './host-variables.ts'
 import type { Installer } from './installation.ts'
-import { noteDeletions } from './installation-record.ts'
 import { fromJson, toJson } from './json-values.ts'
 import { endBy, ProgramProcess } from './process.ts'
 
@@ -31,8 +30,6 @@ export function transformOf(program: TransformProgram, bundle: string, installer
     }
     const { old, future, new: next, past, skipped } = context
     for (const read of [old, future, ...skipped.map((one) => one.future)]) if (read !== null) await writeEntries(read)
-    // The peer does this too, unless it runs release 0.2.0 or earlier.
-    const recordDeletions = noteDeletions(old.directory)
     const running = await ProgramProcess.start({
       command,
       files,
@@ -44,7 +41,6 @@ export function transformOf(program: TransformProgram, bundle: string, installer
     const { code, killer, reason } = await running.ended
     if (killer !== null) await endBy(killer, reason)
     if (code !== 0) throw new Error(reason)
-    recordDeletions(next.directory)
     for (const written of [next, past, ...skipped.map((one) => one.past)]) await readEntries(written)
   }
   return Object.assign(transform, { [START_EARLY]: () => checkEarly(program, bundle) })

@@ -16,17 +16,12 @@ export const MAX_LISTED_ROUTES = 8
 export const MAX_WAIVED_ROUTES = 32
 export const MAX_ROUTE_NAME = 200
 
-/**
- * What the host of an application has found out about single routes. Hosts compare routes by their ids, which releases up to 0.8.0 lack.
- * Those compare names, so `failing` and `waived` list the routes whose names hide nothing. Eight names stand for all routes.
- */
+/** What the host of an application has found out about single routes. Hosts compare routes by their ids. */
 export interface RouteFindings {
   readonly broken?: BrokenRoute | undefined
   /** The routes that have just failed here, while a neighbour runs a newer version. */
-  readonly failing?: readonly string[] | undefined
   readonly failingIds?: readonly string[] | undefined
   /** The routes that no longer halt this version, because an operator has retried it. */
-  readonly waived?: readonly string[] | undefined
   readonly waivedIds?: readonly string[] | undefined
   /** The routes that have refused every write at this version. */
   readonly refusedIds?: readonly string[] | undefined
@@ -85,7 +80,6 @@ const figuresSchema = z.object({
 
 const routeSchema = z.string().max(MAX_ROUTE_NAME)
 const faultSchema = lenient(z.string().max(300))
-const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).readonly().optional()
 const idSchema = z.string().max(16)
 const idListSchema = z.array(idSchema).max(MAX_WAIVED_ROUTES).readonly().optional()
 
@@ -101,9 +95,7 @@ const routeFindingsSchema = z.object({
       fault: faultSchema
     })
     .optional(),
-  failing: routeListSchema,
   failingIds: idListSchema,
-  waived: routeListSchema,
   waivedIds: idListSchema,
   refusedIds: idListSchema,
   acceptedIds: idListSchema,

@@ -3,7 +3,7 @@ import type { BrokenRoute } from '../../../schedule/traffic-comparison.ts'
 import { MAX_LISTED_ROUTES, type RouteFindings } from '../../protocol/traffic-report.ts'
 import { countEarlierWrites, listAccepted } from './refused-routes.ts'
 import { ANY_NAME, isInside } from './route-groups.ts'
-import { ALL_ROUTES, listWords, maskRoute, type RouteIds, toLegacyName } from './route-names.ts'
+import { ALL_ROUTES, listWords, maskRoute, type RouteIds } from './route-names.ts'
 import { type CountedRoute, countSuccesses, findBaseline, isReported, type RouteTable } from './route-table.ts'
 import { listFailedWithin, listRefused, type RouteCircumstances, SHARED_FAILURES } from './route-watch.ts'
 
@@ -30,18 +30,6 @@ export function listUncheckedWords(table: RouteTable, awaited: string | undefine
   return [...new Set(routes.flatMap(listWords))].filter((word) => !checked.has(word))
 }
 
-/**
- * Lists route names for peers of upstart-peer 0.8.0, which compare names instead of ids. A masked name would match unrelated routes on
- * those peers, so it is left out. The exception is a full list, which they read as "all routes" anyway.
- */
-function listNames(routes: readonly string[], { words }: RouteTable, isAll: boolean): string[] {
-  const names = [...new Set(routes)].sort()
-  if (isAll && names.length >= MAX_LISTED_ROUTES)
-    return names.slice(0, MAX_LISTED_ROUTES).map((name) => maskRoute(name, words))
-  const isPublic = (name: string): boolean => countSlugs(name) <= 1 && maskRoute(name, words) === name
-  return names.filter(isPublic).slice(0, MAX_LISTED_ROUTES - 1)
-}
-
 /** Returns what a host on the old version tells the canaries. Paths that a scanner has invented must not fill the list. */
 export function tellCanaries(table: RouteTable, { at, ids, newer }: RouteCircumstances): RouteFindings {
   const all = listFailedWithin(SHARED_MS, table, at)
@@ -50,9 +38,7 @@ export function tellCanaries(table: RouteTable, { at, ids, newer }: RouteCircums
   const groups = failing.filter(({ route }) => countSlugs(route) > 0)
   const widest = failing.filter(({ route }) => !groups.some((group) => isInside(route, group.route)))
   const isAll = widest.length >= MAX_LISTED_ROUTES
-  const names = failing.filter(({ route }) => countSlugs(route) <= 1).map(({ route }) => toLegacyName(route))
   return {
-    failing: listNames(names, table, true),
     failingIds: isAll ? [ALL_ROUTES] : identify(widest, ids),
     acceptedIds: listAccepted(table, newer, ids)
   }
@@ -62,16 +48,6 @@ export function tellCanaries(table: RouteTable, { at, ids, newer }: RouteCircums
 export function askOlderHosts(table: RouteTable, circumstances: RouteCircumstances): RouteFindings {
   const narrowest = listRefused(table, circumstances).sort((a, b) => (a.route < b.route ? 1 : -1))
   return { refusedIds: identify(narrowest.slice(0, MAX_LISTED_ROUTES), circumstances.ids) }
-}
-
-/** Omits a route whose name in upstart-peer 0.8.0 also covers other routes, because peers of that release would waive them all. */
-function listWaivedNames(table: RouteTable, ids: RouteIds): string[] {
-  const { routes, waived = [] } = table
-  const isWaived = (route: string): boolean =>
-    [ALL_ROUTES, ids.identify(route), ids.identifyLegacy(route)].some((id) => waived.includes(id))
-  const failing = routes.filter(({ streak }) => streak !== undefined).map(({ route }) => route)
-  const names = failing.filter((route) => toLegacyName(route) === route && isWaived(route))
-  return listNames(names, table, waived.includes(ALL_ROUTES))
 }
 
 function describeBroken(table: RouteTable, ids: RouteIds, isSoleCause: boolean): BrokenRoute | undefined {
@@ -102,7 +78,6 @@ export function toFindings(
   const findings: RouteFindings = {
     broken: describeBroken(table, ids, isSoleCause),
     ...lists,
-    waived: table.waived && listWaivedNames(table, ids),
     waivedIds: table.waived,
     ended: table.ended
   }

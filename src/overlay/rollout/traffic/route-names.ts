@@ -32,7 +32,7 @@ export function maskRoute(route: string, words: CheckedWords = []): string {
 export const revealsMore = (name: string, earlier: string): boolean => name !== earlier && maskRoute(name) === earlier
 
 /** Returns the name under which upstart-peer 0.8.0 counts the requests of a route. */
-export function toLegacyName(route: string): string {
+function toLegacyName(route: string): string {
   const [path, action] = route.split('?', 2)
   const segments = path!.split('/', LEGACY_SEGMENTS + 1)
   const name = segments.map((one, at) => (at === 0 || LEGACY_WORD.test(one) ? one : ANY_ID)).join('/')
@@ -67,8 +67,8 @@ export class RouteIds {
     return `${LEGACY}.${this.#digest(name)}`
   }
 
-  /** Converts a list of upstart-peer 0.8.0, in which eight names stand for all routes. */
-  fromLegacy(names: readonly string[] = []): string[] {
+  /** Converts a list that upstart-peer 0.8.0 has stored, in which eight names stand for all routes. */
+  fromLegacy(names: readonly string[]): string[] {
     return names.length >= MAX_LISTED_ROUTES ? [ALL_ROUTES] : names.map((name) => this.identifyLegacy(name))
   }
 

@@ -78,7 +78,7 @@ function isBroken(table: RouteTable, one: CountedRoute, { at, limits, isCleared 
 function isShared({ route, streak }: CountedRoute, { older, at, ids }: RouteCircumstances): boolean {
   if (hasPassed(OUTAGE_MS, streak!.lastAt, at)) return false
   const witnesses = older.filter(({ broken }) => broken === undefined)
-  return witnesses.some(({ failingIds, failing }) => ids.covers(failingIds ?? ids.fromLegacy(failing), route))
+  return witnesses.some(({ failingIds = [] }) => ids.covers(failingIds, route))
 }
 
 /** Lists the routes about which a canary asks the hosts on older versions. */
@@ -103,10 +103,6 @@ function listWaived({ routes, waived = [] }: RouteTable, circumstances: RouteCir
     ...retried.map(({ route, isLegacy }) => (isLegacy ? ids.identifyLegacy(route) : ids.identify(route))),
     ...alike.flatMap(({ waivedIds = [] }) => waivedIds)
   ])
-  // A peer of 0.8.0 echoes this host's waivers as names. They are ignored, because such a name covers more routes than the id did.
-  const isRepeated = (name: string): boolean => known.has(ids.identify(name))
-  for (const { waived: names = [] } of alike.filter(({ waivedIds }) => waivedIds === undefined))
-    for (const id of ids.fromLegacy(names.every(isRepeated) ? [] : names)) known.add(id)
   return known.has(ALL_ROUTES) || known.size > MAX_WAIVED_ROUTES ? [ALL_ROUTES] : [...known]
 }
 

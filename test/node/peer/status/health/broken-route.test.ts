@@ -71,8 +71,8 @@ describe('a route that fails on the canary', function () {
     shop.serve(3 * MINUTE, FAILS, PAGES)
     assert.deepEqual([...shop.versions('Shop'), ...standingsIn(shop)], [2, 2, 'good', 'good'])
     shop.serve(1, FAILS)
-    const { waived, waivedIds, ...others } = shop.network.annex('peer-b', 'peer-a')!.traffic!['Shop']!.routeFindings!
-    assert.deepEqual([waived, waivedIds!.length, others], [['POST /comments'], 1, { ended: 1 }])
+    const { waivedIds, ...others } = shop.network.annex('peer-b', 'peer-a')!.traffic!['Shop']!.routeFindings!
+    assert.deepEqual([waivedIds!.length, others], [1, { ended: 1 }])
     assert.deepEqual(shop.network.annex('peer-a', 'peer-b')!.traffic!['Shop']!.routeFindings, { waivedIds })
   })
 

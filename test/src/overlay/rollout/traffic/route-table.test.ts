@@ -3,9 +3,7 @@ import assert from 'node:assert/strict'
 import { convertTraffic } from '../../../../../node/peer/store/earlier-releases.ts'
 import { hash53 } from '../../../../../src/overlay/protocol/record-signing.ts'
 import { DIVERTED, RouteWindow, routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
-import type { RouteFindings } from '../../../../../src/overlay/protocol/traffic-report.ts'
 import { addFailedRoutes, findOpenRoute } from '../../../../../src/overlay/rollout/traffic/failed-routes.ts'
-import { tellCanaries, toFindings } from '../../../../../src/overlay/rollout/traffic/route-findings.ts'
 import { RouteIds } from '../../../../../src/overlay/rollout/traffic/route-names.ts'
 import {
   addWords,
@@ -94,31 +92,7 @@ describe('the table of routes', function () {
   })
 })
 
-describe('the routes of a fleet with upstart-peer 0.8.0', () => {
-  it('S65: its failing and waived names cover the routes that it counts under them', () => {
-    const names = ['POST /api/v1/projects/*', PRIVATE]
-    assert.deepEqual(reportedIn(failing(ALL)), ALL)
-    assert.deepEqual(reportedIn(failing(ALL), { older: [{ failing: names }] }), [SHORT])
-    assert.deepEqual(reportedIn(failing(ALL), { alike: [{ waived: names }] }), [SHORT])
-    assert.deepEqual(reportedIn(failing(ALL), { alike: [{ waived: [...'abcdefgh'].map((one) => `GET /${one}`) }] }), [])
-  })
-
-  it('S65: it is told its own names of the failing routes, unless they have a hidden word', () => {
-    assert.deepEqual(tellCanaries(failing([SHORT, DEEP, PRIVATE]), circumstances()).failing, [
-      'POST /api/v1/projects/*',
-      SHORT
-    ])
-  })
-
-  it('S65: it is told only the waivers that cover no other route there, and its echo widens none', () => {
-    const halted = reviewRoutes(failing([SHORT, DEEP, PRIVATE]), circumstances())
-    const retried = reviewRoutes(halted, circumstances({ retries: 1 }))
-    const { waived, waivedIds } = toFindings(retried, ids, true)!
-    assert.deepEqual([waived, waivedIds!.length], [[SHORT], 3])
-    const echo: RouteFindings = { waived }
-    assert.deepEqual(reviewRoutes(retried, circumstances({ retries: 1, alike: [echo] })).waived, waivedIds)
-  })
-
+describe('the routes that upstart-peer 0.8.0 has stored', () => {
   it('S62, S65: its stored halt and alarm end with the requests that it would have counted, and its waivers hold', () => {
     const route = 'POST /api/v1/projects/*'
     const streak = { calls: 5, failed: 5, after: 0, firstAt: 0, lastAt: 0, fault: undefined, retries: 0 }
