@@ -1,4 +1,4 @@
-/** Reads kills and other trouble from a record. Records cannot gain new fields, so a kill uses two existing fields (SPEC X4). */
+/** Reads kills and other trouble from a record. A kill is published as a failure of the running version (SPEC X4). */
 import type { ObjectRecord } from './record.ts'
 
 /**
@@ -11,13 +11,7 @@ export const findKill = ({
 }: Pick<ObjectRecord, 'version' | 'failed'>): ObjectRecord['failed'][number] | undefined =>
   failed.find((one) => one.version === version)
 
-/**
- * The value of `crashes` in a record whose reason is a kill. The guards of release 0.2.0 do not know about kills, and this field is
- * the only way to halt them while the server serves. Later releases read the field through `crashesOf`.
- */
-export const CRASHES_FOR_KILL = 2
-
-/** Returns the number of consecutive crashes, if the object is unstable. */
+/** Returns the number of consecutive crashes, if the object is unstable. Release 0.11.0 publishes a kill as two crashes too. */
 export const crashesOf = ({ crashes, why }: Pick<ObjectRecord, 'crashes' | 'why'>): number | undefined =>
   why?.kind === 'killed' ? undefined : crashes
 

@@ -4,7 +4,6 @@ import { awaitsOperator, type Reason } from '../../../schedule/verdict.ts'
 import { type AnnexFields, changedFields, type ReportedWait } from '../../protocol/annex.ts'
 import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
-import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
 import { isSameJson } from '../../protocol/same-json.ts'
 import type { AwaitedMembers } from '../../protocol/turn.ts'
 import { awaitsEarlierWorkers, findCrashingWorkers } from '../applications/worker-crashes.ts'
@@ -66,8 +65,7 @@ export function recordOf(
     if (statement !== undefined) record.why.statement = statement
   } else if (phase.name === 'idle' && awaitsEarlierWorkers(owner.state, owner.host.context.annex))
     record.why = { kind: 'workers', peers: NO_PEERS }
-  if (record.why?.kind === 'killed') record.crashes = CRASHES_FOR_KILL
-  else if (crashes > 0) record.crashes = crashes
+  if (crashes > 0) record.crashes = crashes
   else if (workers !== undefined) record.crashes = workers.crashes
   const calls = owner.traffic?.compared
   if (calls !== undefined) record.calls = calls

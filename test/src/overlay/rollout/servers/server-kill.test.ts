@@ -71,13 +71,14 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     assert.deepEqual([member.shown.why, member.holdsPermit], [undefined, false])
   })
 
-  it('X4: the record halts the guards of release 0.2.0 with a count of crashes, which this release ignores', () => {
+  it('X4: a kill is no crash, even if a record of release 0.11.0 says so', () => {
     const member = new ClusterMember()
     const entry = member.release()
     installWithKill(member)
     recordSchema.shape.objects.parse({ Av1: member.shown })
-    assert.equal(member.shown.crashes, 2)
-    assert.equal(statusIn({ head: entry, objects: { [OBJECT]: member.shown } }, OBJECT, entry).state, 'runs')
+    assert.equal(member.shown.crashes, undefined)
+    for (const record of [member.shown, { ...member.shown, crashes: 2 }])
+      assert.equal(statusIn({ head: entry, objects: { [OBJECT]: record } }, OBJECT, entry).state, 'runs')
   })
 
   it('S58: a kill on another peer is remembered across a restart and the exclusion of that peer, until a retry', () => {
