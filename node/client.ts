@@ -94,7 +94,6 @@ export interface Client {
   }>
   /**
    * Resolves when a roll-out or a peer has changed since the last `status`, and after at most `ms` or five seconds.
-   * @throws Refusal `Malformed` if the peer runs release 0.5.0 or older
    */
   untilChanged(ms: number): Promise<void>
   /**
@@ -109,9 +108,9 @@ export interface Client {
   /** Fetches an upgrade by the hash of its entry, and verifies its pieces. */
   upgrade(hash: string): Promise<UpgradeParts>
   injectStatement(bytes: Uint8Array): Promise<string>
-  /** Sends a document that `upstart accept --only` has signed. Peers of release 0.3.0 or older refuse it. */
+  /** Sends a document that `upstart accept --only` has signed. */
   injectAcceptance(bytes: Uint8Array): Promise<string>
-  /** Sends a signed directive, such as the removal of a service. Peers of release 0.4.0 or older refuse it. */
+  /** Sends a signed directive, such as the removal of a service. */
   injectDirective(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
   /** Returns the keys that the fleet currently trusts. It starts from the given root and applies any newer roots that a peer has. */

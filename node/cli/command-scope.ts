@@ -68,7 +68,7 @@ function listGiven(program: Command, command: Command): GivenOption[] {
 /**
  * Chooses the options that a pasted command needs. A variable may have been set for one command only, so it is repeated if the
  * directory or the host would then select something else. Where nothing else can be selected, a command without its flags is
- * merely refused. They are then not repeated, so that the output stays that of earlier releases.
+ * merely refused. They are then not repeated.
  */
 function chooseRepeated(given: readonly GivenOption[]): GivenOption[] {
   const nearest = findUpwards(CONTEXT_FILE, '.')

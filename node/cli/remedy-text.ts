@@ -12,7 +12,7 @@ const MISLEADING = ':start:of:versions:'
 /**
  * Names a set of findings, such as `19-findings@5d1c08e2` (SPEC L24). A name has a hash of the ids, so it never covers a
  * finding that turns up later. `accept` replaces it with those ids before it signs. Only text for people has such names,
- * because programs and earlier releases read the ids from the status.
+ * because programs read the ids from the status.
  */
 export function nameSet(ids: readonly string[]): string {
   const hash = sha256(JSON.stringify(ids.toSorted())).slice(0, HASH_LENGTH)

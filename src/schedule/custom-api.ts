@@ -11,7 +11,7 @@ export interface ScheduledPeer {
   readonly lowest: number
   readonly highest: number
   readonly phase: string
-  /** Whether this peer is in contact with that peer. If it is not, the other fields may be outdated. Releases up to 0.7.0 omit it. */
+  /** Whether this peer is in contact with that peer. If it is not, the other fields may be outdated. */
   readonly reachable?: boolean
   /** Whether that peer is reachable and serves the object. */
   readonly serving: boolean

@@ -39,7 +39,7 @@ export type Marker =
 export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
 export type RecipeField = (typeof RECIPE_FIELDS)[number]
 
-/** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
+/** Marks a class as a server (SPEC X1). `pack` adds it. */
 export interface ServerConstraint {
   kind: 'server'
   /** Each pair is a port on the peer, and the server's port to which it is forwarded. */
@@ -52,7 +52,7 @@ export interface ServerConstraint {
   undo?: 'never' | 'while-mixed'
 }
 
-/** `pack` adds it next to the `server` constraint. Earlier releases do not know the kind, so they wait instead of starting the server. */
+/** `pack` adds it next to the `server` constraint. */
 export interface UnitConstraint {
   kind: 'unit'
   name: string
@@ -180,9 +180,9 @@ export function describeMarker(marker: Marker): string | undefined {
     case 'server':
       return `each member must become ready again${marker.leader === true ? ', and the leader goes last' : ''}`
     case 'recipe':
-      return `peers of release 0.2.0 wait, because the recipe uses ${marker.uses.join(', ')}`
+      return `the recipe uses ${marker.uses.join(', ')}`
     case 'unit':
-      return `the host must let its peer manage ${marker.name}; peers of release 0.2.0 wait`
+      return `the host must let its peer manage ${marker.name}`
     case 'downgrade':
       return 'only where the server allows the downgrade'
     case 'restore':

@@ -22,7 +22,7 @@ export interface Figures extends CallCounts {
 export interface BrokenRoute {
   /** Its name, in which `*` stands for an id or for a word that does not occur in the code, and `**` for the slugs of a group. */
   readonly route: string
-  /** It tells routes with the same name apart. Releases up to 0.8.0 omit it. */
+  /** It tells routes with the same name apart. */
   readonly id?: string | undefined
   readonly now: CallCounts
   readonly before: CallCounts

@@ -11,7 +11,7 @@
  * - `recovering`: it has state, but does not vote yet.
  * - `voting`: it votes.
  * - `caught-up`: it votes, and has caught up under the newest roster.
- * - `unreported`: it serves the class, but runs a release that does not say more.
+ * - `unreported`: it serves the class, but does not say more, as with a bundle that 0.4.0 has packed.
  */
 export type VoterState = 'down' | 'uninstalled' | 'empty' | 'recovering' | 'voting' | 'caught-up' | 'unreported'
 

@@ -66,38 +66,11 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
   )
 
 /**
- * The HTTP status of each error, grouped by whether the error proves that the call was not executed. Clients need this table
- * because errors from the first release, and errors from the gateway itself, do not say whether the call was executed.
+ * The errors that prove that a call was not executed. Clients need this list because the errors of the gateway itself do not say so.
+ * `Forbidden` is no proof, because a proxy may also send it.
  */
-const STATUSES = {
-  __NOT_EXECUTED__: {
-    Malformed: 400,
-    NoSuchMethod: 404,
-    Disallowed: 409,
-    Retired: 410,
-    Oversize: 413,
-    Unavailable: 503,
-    Misplaced: 503
-  },
-  __MAYBE_EXECUTED__: {
-    // Forbidden does not prove that the call was not executed, because a proxy may also send this error.
-    Forbidden: 403,
-    PayloadTooLarge: 413,
-    ApplicationError: 422,
-    Cancelled: 499,
-    Fault: 500,
-    WouldBlock: 500,
-    NotCommitted: 500,
-    NotStateless: 500,
-    OutcomeUnknown: 502,
-    DeadlineExceeded: 504
-  }
-}
+const NOT_EXECUTED = ['Malformed', 'NoSuchMethod', 'Disallowed', 'Retired', 'Oversize', 'Unavailable', 'Misplaced']
 
-/** Inserts the status tables into the code of a client. The JSON text is a valid literal in both TypeScript and Python. */
-export const withStatuses = (runtime: string): string =>
-  Object.entries(STATUSES).reduce(
-    (text, [placeholder, table]) =>
-      text.replace(placeholder, JSON.stringify(table, null, 1).replaceAll(/\s+/g, ' ').replaceAll('"', "'")),
-    runtime
-  )
+/** Inserts that list into the code of a client. Its text is a valid literal in both TypeScript and Python. */
+export const withUnexecutedErrors = (runtime: string): string =>
+  runtime.replace('__NOT_EXECUTED__', `[${NOT_EXECUTED.map((name) => `'${name}'`).join(', ')}]`)

@@ -5,7 +5,7 @@ import {
   gatewayCommand,
   takeName,
   WRITTEN_BY,
-  withStatuses
+  withUnexecutedErrors
 } from './client-plan.ts'
 import { ClientTypes, type TypedMethod } from './client-types.ts'
 import { KEYWORDS, PythonNames } from './python-names.ts'
@@ -93,7 +93,7 @@ The class and its types are at the end of this file.
 from __future__ import annotations
 
 ${PYTHON_IMPORTS}
-${withStatuses(PYTHON_RUNTIME)}
+${withUnexecutedErrors(PYTHON_RUNTIME)}
 
 #: The declared types of the parameters, by method, and the numbered types that they refer to.
 ${writers.shapes.text}

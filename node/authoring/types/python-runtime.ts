@@ -112,8 +112,6 @@ class _Encoder:
         self.output = bytearray()
         #: Whether JSON represents the same value exactly.
         self.fits_json = True
-        #: The part of the call that peers of earlier releases would change.
-        self.needs: str | None = None
 
     def value(self, value: Any, path: str, depth: int) -> None:
         if value is None or isinstance(value, bool):
@@ -160,14 +158,11 @@ class _Encoder:
         if _HALF_OF_PAIR.search(text):
             _refuse(f'{path} contains half of a surrogate pair')
         encoded = text.encode()
-        if len(encoded) > 64 and text.startswith('\\ufeff'):
-            self.needs = 'a long string that begins with a byte order mark'
         self._sized(3, encoded)
 
     def _number(self, value: float) -> None:
         if value == 0 and math.copysign(1, value) < 0:
             self.fits_json = False
-            self.needs = 'the number -0'
         if isinstance(value, int) and 0 <= value < 2**32:
             self._head(0, value)
         else:
@@ -259,10 +254,8 @@ _TRANSIENT = {'Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'}
 _PAUSE = 0.25
 #: The warnings of the gateway that have been logged.
 _WARNED: set[str] = set()
-#: The statuses of the errors that a peer reports without having executed the call.
+#: The errors that a peer reports without having executed the call.
 _NOT_EXECUTED = __NOT_EXECUTED__
-#: The statuses of the other errors of calls.
-_MAYBE_EXECUTED = __MAYBE_EXECUTED__
 
 
 class _NoRedirects(urllib.request.HTTPRedirectHandler):
@@ -315,12 +308,12 @@ class _Client:
 
     def _call(self, method: str, args: list[Any], repeatable: bool = False, cbor: bool = False) -> Any:
         end = time.monotonic() + self._timeout
-        headers, body, needs = self._prepare(method, args)
+        headers, body = self._prepare(method, args)
         may_have_run = False
         while True:
             left = max(0.001, end - time.monotonic())
             try:
-                return self._attempt(method, headers, body, needs, cbor, left)
+                return self._attempt(method, headers, body, cbor, left)
             except CallError as failure:
                 pause = _PAUSE if failure.retry_after is None else failure.retry_after
                 may_retry = failure.name in _TRANSIENT and (repeatable or failure.executed == 'no')
@@ -333,7 +326,7 @@ class _Client:
                 may_have_run = may_have_run or failure.executed == 'maybe'
             time.sleep(pause)
 
-    def _prepare(self, method: str, given: list[Any]) -> tuple[dict[str, str], bytes, str | None]:
+    def _prepare(self, method: str, given: list[Any]) -> tuple[dict[str, str], bytes]:
         if any(one is _REQUIRED for one in given):
             raise TypeError(f'{method}() is missing a required argument')
         args = _typed(given, _SHAPES.get(method + '()', 'any'))[0]
@@ -341,7 +334,6 @@ class _Client:
             args = args[:-1]
         encoder = _Encoder()
         encoder.value(args, 'arguments', 0)
-        needs = encoder.needs
         headers = dict(self._headers)
         to = self._to(method, [None if one is _OMITTED else one for one in given]) if callable(self._to) else self._to
         for name, value in (to or {}).items():
@@ -351,18 +343,15 @@ class _Client:
                 _refuse('the key is not a valid string')
             if name == 'key' and not re.fullmatch('[!-~]([ -~]*[!-~])?', value):
                 headers['upstart-encoded-key'] = "UTF-8''" + urllib.parse.quote(value, safe='')
-                needs = 'a key that is empty, is not printable ASCII, or begins or ends with a space'
             elif value is not None:
                 headers['upstart-' + name] = value if isinstance(value, str) else str(value)
-        # The first release ignores rosters. It also refuses this spelling of the type, so it cannot misroute the call.
-        kind = 'Application/CBOR' if 'upstart-roster' in headers else 'application/json' if encoder.fits_json else _CBOR
+        kind = 'application/json' if encoder.fits_json else _CBOR
         body = json.dumps(args).encode() if kind == 'application/json' else bytes(encoder.output)
-        return {**headers, 'content-type': kind, 'accept': _CBOR, 'upstart-call-id': str(uuid.uuid4())}, body, needs
+        return {**headers, 'content-type': kind, 'accept': _CBOR, 'upstart-call-id': str(uuid.uuid4())}, body
 
-    def _attempt(self, method: str, headers: dict[str, str], body: bytes, needs: str | None, cbor: bool, left: float) -> Any:
+    def _attempt(self, method: str, headers: dict[str, str], body: bytes, cbor: bool, left: float) -> Any:
         address = f'{self._url}/call/{self._name}/{method}'
-        # Peers of earlier releases refuse a deadline with this suffix before they execute anything.
-        deadline = str(max(1, int(left * 1000))) + ('' if needs is None else ';needs=2')
+        deadline = str(max(1, int(left * 1000)))
         request = urllib.request.Request(address, body, {**headers, 'upstart-deadline': deadline})
         try:
             try:
@@ -375,7 +364,7 @@ class _Client:
             except urllib.error.HTTPError as error:
                 with error:
                     _warn(error.headers.get('upstart-warning'))
-                    raise _failure(error.code, error.read().decode(errors='replace'), headers, needs) from None
+                    raise _failure(error.code, error.read().decode(errors='replace')) from None
         except (OSError, ValueError, http.client.HTTPException) as error:
             refused = isinstance(getattr(error, 'reason', error), ConnectionRefusedError)
             raise CallError('OutcomeUnknown', f'{address} sent no valid response: {error}', 'no' if refused else 'maybe') from error
@@ -385,7 +374,7 @@ class _Client:
         return result
 
 
-def _failure(status: int, text: str, headers: dict[str, str], needs: str | None) -> CallError:
+def _failure(status: int, text: str) -> CallError:
     """Only the peer can say that a call was not executed. A proxy may fail after it has passed the call on."""
     try:
         problem = json.loads(text)
@@ -394,14 +383,9 @@ def _failure(status: int, text: str, headers: dict[str, str], needs: str | None)
     if not isinstance(problem, dict):
         problem = {}
     kind, name, detail = problem.get('type'), str(problem.get('title')), problem.get('detail')
-    is_of_first_release = kind == 'about:blank' and {**_NOT_EXECUTED, **_MAYBE_EXECUTED}.get(name) == status
-    is_of_peer = (kind == 'urn:upstart-peer:' + name or is_of_first_release) and problem.get('status') == status
+    is_of_peer = kind == 'urn:upstart-peer:' + name and problem.get('status') == status
     if not is_of_peer or not isinstance(detail, str):
         return CallError('OutcomeUnknown', f'the response is not from a peer: {status} {text[:200]}', 'maybe')
-    lacks_rosters = is_of_first_release and 'upstart-roster' in headers
-    if name == 'Malformed' and (lacks_rosters or (needs is not None and detail.startswith('upstart-deadline'))):
-        lacking = 'rosters' if lacks_rosters else needs
-        return CallError('Unsupported', f'the peer runs an earlier release, which does not support {lacking}; update the peer', 'no')
     is_unexecuted = problem['executed'] == 'no' if 'executed' in problem else name in _NOT_EXECUTED
     pause = problem.get('retryAfterMs')
     return CallError(name, detail, 'no' if is_unexecuted else 'maybe', pause / 1000 if isinstance(pause, (int, float)) else None)

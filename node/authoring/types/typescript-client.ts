@@ -6,7 +6,7 @@ import {
   gatewayCommand,
   takeName,
   WRITTEN_BY,
-  withStatuses
+  withUnexecutedErrors
 } from './client-plan.ts'
 import { ClientTypes, type Parameter, type TypedMethod } from './client-types.ts'
 import { childrenOf, orUndefined, referenced } from './declarations.ts'
@@ -115,6 +115,6 @@ ${methods.map(formatCall).join(',\n')}
   }
 }
 
-${withStatuses(TYPESCRIPT_RUNTIME).replace('__BYTES__', bytes)}`
+${withUnexecutedErrors(TYPESCRIPT_RUNTIME).replace('__BYTES__', bytes)}`
   return { text, leftOut }
 }

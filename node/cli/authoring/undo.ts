@@ -258,7 +258,6 @@ async function planClassUndo(
       : refuseWithoutRollback(status, undone, upgrade.envelope.content)
   }
   const { manifest } = found
-  // A peer of upstart-peer 0.5.0 does not say that a version belongs to an application, so such a rollback may have `revert`.
   const outlook = predictUndo(status, undone, manifest.classes[0]!)
   const effect = `restores the code from before version ${outlook.first} (${manifest.classes.map(({ to }) => to).join(', ')})`
   const risks = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)

@@ -150,7 +150,7 @@ export async function quoteRehearsal(steps: Steps, status: Status, rehearsal: Pe
 
 /** Chooses the failure that has halted a version. A failure that the rehearsal has excused would send the operator astray. */
 export function explainRehearsal({ findings, failures, output, firstFailure }: RehearsalDetails): Output {
-  // Peers of release 0.3.0 report no ranks.
+  // A result that 0.3.0 has stored has no ranks.
   const ranks = new Set(findings.filter(({ halts }) => halts).map(({ rank = 'failures' }) => rank))
   const hasFailures = ranks.has('failures')
   if (!hasFailures && !ranks.has('unknown')) return { lines: [], ...(firstFailure && { firstFailure }) }

@@ -62,7 +62,7 @@ function offerDiscard(hosts: readonly PeerStatus[], object: string): string {
   return `. If you no longer need its earlier data, run ${commands.map((one) => `"${formatCommand(one)}"`).join(' or ')} there`
 }
 
-/** Lists the findings of a rehearsal. Release 0.3.0 reports only their texts. */
+/** Lists the findings of a rehearsal. A result that 0.3.0 has stored has only their texts. */
 export function listFindings({ result: { level, findings, ranked = [] } }: PeerRehearsal) {
   const all: readonly Partial<RankedFinding>[] = ranked.length > 0 ? ranked : findings.map((text) => ({ text }))
   return all.map(({ id, text = id!, rank, accepted }) => ({
@@ -160,7 +160,7 @@ export function describeHalts(status: Status, version: number): string[] {
   })
   const { causes, rest } = condenseFindings(status, version, sortFindings(open))
   for (const one of halting) {
-    // Release 0.3.0 reports only these texts, and the lists of any release may be cut.
+    // A full annex may have no room for the lists.
     if (listOpenFindings([one]).every(({ text }) => text === undefined)) causes.push(...one.result.findings)
     if (isIncomplete(one.result)) causes.push(...listGaps(one).slice(0, 1))
   }

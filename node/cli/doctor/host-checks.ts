@@ -148,7 +148,7 @@ function checkSettings(data: string, isRunning: boolean, peer: string): Finding[
 function describeReport(report: ConcernsReport | undefined, asked: string | undefined): Finding[] {
   if (report === undefined) {
     const text =
-      'the peer has not written a report on its services and its fleet: it is still starting, cannot write to the directory, or runs an earlier release'
+      'the peer has not written a report on its services and its fleet: it is still starting, or cannot write to the directory'
     return [poor('not known', text, advise('inspect', 'ask the peer itself', upstart`doctor --peer ADDRESS`))]
   }
   return report.peer === asked ? [] : reportFindings(report)

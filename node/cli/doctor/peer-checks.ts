@@ -126,7 +126,7 @@ function checkReleases({ release }: Status, neighbours: readonly Clock[], own: s
   const others = [...new Set([own, ...neighbours.map(({ status }) => status.release)])].filter((one) => one !== release)
   const text = `upstart-peer ${release}, node ${process.versions.node} here`
   if (others.length === 0) return good('release', text)
-  const mend = 'different releases are compatible; install the newest release everywhere when convenient'
+  const mend = 'install the newest release everywhere, because only two consecutive releases work together'
   return poor('release', `${text}; others have ${others.join(', ')}`, mend)
 }
 

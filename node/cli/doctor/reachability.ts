@@ -1,7 +1,6 @@
 /**
  * Finds the members that some peer cannot reach, and explains why (SPEC J12). This needs the statuses of several peers, because
- * one peer cannot tell whether a member is down or is reachable only by others. If an earlier release reports no cause, the
- * cause is inferred from the announced addresses.
+ * one peer cannot tell whether a member is down or is reachable only by others.
  */
 
 import { peersInReason } from '../../../src/format.ts'

@@ -101,7 +101,7 @@ function findCaution(status: Status, group: string, objects: readonly string[], 
   const silent = objects.find((object) => select(readVoters(status, group, object), listed, ['unreported']).length > 0)
   if (silent !== undefined) {
     const logs = formatCommand(upstart`logs ${silent} --host MEMBER`)
-    return `some members run an earlier release, so the next change has to wait until the log of each member shows "the next roster may come" (${logs})`
+    return `some members do not report whether they vote, so the next change has to wait until the log of each member shows "the next roster may come" (${logs})`
   }
   const before = status.rosters.find((one) => one.group === group)?.members ?? listed
   const own = status.log.flatMap(({ classes }) => classes).find((one) => one.name in one.calls)

@@ -74,7 +74,7 @@ async function findObject(directory: string, name: string): Promise<string> {
   )
 }
 
-/** Scripts that read the JSON get every line, as they did from earlier releases. */
+/** Scripts that read the JSON get every line. */
 const selectLines = ({ last, all, json }: LogsOptions): LineSelection => ({
   last,
   hidesChecks: all !== true && (json !== true || process.env[HIDE_CHECKS] === '1')
@@ -159,7 +159,7 @@ async function findJournalHost({ host, data, context }: LogsOptions, name: strin
   return (script) => ssh.stream('reading the journal', script)
 }
 
-/** The selection is left to this machine, so that hosts of earlier releases can be searched too. */
+/** The selection is left to this machine. */
 async function readPastSource(options: LogsOptions, name: string): Promise<PastSource> {
   const source: PastSource = { object: name, stored: [], run: await findJournalHost(options, name) }
   const everything = { ...options, last: ALL_LINES, all: true, follow: false }

@@ -12,7 +12,7 @@ import { hasDirectory } from './adapter-state.ts'
  */
 export function copyFiles(from: LinkState, to: LinkState): string[] {
   if (!hasDirectory(from)) return []
-  // Peers of earlier releases do not provide a copier, so the bundle includes a copier as a fallback.
+  // A state that no peer has made, such as one in a test, has no copier of its own.
   const copy = (from as WithCopier)[HOST_COPIER] ?? copyInto
   return copy(from.directory, to.directory)
 }

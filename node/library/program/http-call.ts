@@ -90,11 +90,8 @@ export function disconnectSignal(response: ServerResponse): AbortSignal {
   return disconnected.signal
 }
 
-/**
- * A client appends this suffix to the deadline header if a peer running an earlier release would misroute or alter the call.
- * Such peers reject a deadline with this suffix, whereas they would simply ignore a separate header.
- */
-const NEEDS_THIS_RELEASE = /;\s*needs=2$/
+/** Clients that were generated up to 0.11.0 may append this suffix to the deadline header, and users have committed them. */
+const NEEDS_SUFFIX = /;\s*needs=2$/
 
 function decodedKey(header: string | undefined): string | undefined {
   if (header === undefined) return undefined
@@ -115,7 +112,7 @@ function parseTarget(headers: IncomingHttpHeaders): CallTarget {
   const roster = of('upstart-roster')
   const peer = of('upstart-peer')
   const id = of('upstart-call-id')
-  const deadline = of('upstart-deadline')?.replace(NEEDS_THIS_RELEASE, '')
+  const deadline = of('upstart-deadline')?.replace(NEEDS_SUFFIX, '')
   if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
     throw new Refusal('Malformed', 'upstart-deadline must be a number of milliseconds from 1 to 99999999')
   if (key !== undefined && group === undefined)

@@ -26,7 +26,7 @@ export interface SettingProblem {
   grade: 'poor' | 'bad'
   cause: string
   fix: string
-  /** The options from which `fix` is rendered. It may be omitted if the fix is only a sentence, and releases up to 0.3.0 omit it. */
+  /** The options from which `fix` is rendered. It may be omitted if the fix is only a sentence. */
   remedy?: Remedy
   /** How the peer reports the problem to other peers (SPEC C50). @default the kind `setting`, without fields */
   fault?: Pick<Fault, 'kind' | 'fields'>

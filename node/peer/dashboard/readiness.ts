@@ -72,7 +72,7 @@ interface Condition {
   isUp: boolean
   /** The work on its host that may take the service away at any moment. */
   work: HostWork | undefined
-  /** This is undefined for peers of earlier releases, which do not publish their calls. */
+  /** This is undefined if the annex of the peer has not arrived, or has no room for its calls. */
   recent: CallCounts | undefined
 }
 

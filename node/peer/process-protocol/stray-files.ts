@@ -9,7 +9,7 @@ export interface StrayRules {
 export interface StrayFiles {
   /** The first of the files, with their sizes. */
   files: { path: string; bytes: number }[]
-  /** The directories of `data` in whose place this host has a file. Releases up to 0.7.0 omit this field. */
+  /** The directories of `data` in whose place this host has a file. */
   notDirectories?: string[] | undefined
   /** What the upgrade would fail with, if there are any. */
   problem?: string | undefined

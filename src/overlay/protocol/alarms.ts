@@ -198,7 +198,7 @@ export const ALARMS: Readonly<Record<string, AlarmMeaning>> = Object.fromEntries
   [...ROWS].map(([name, { meaning, remedy }]) => [name, { meaning, fix: toSentences(remedy(BLANKS)) }])
 )
 
-/** Returns undefined if the table has no such alarm, or if a command needs a value that a peer of an earlier release has not published. */
+/** Returns undefined if the table has no such alarm, or if a command needs a value that the peer has not published. */
 export function remedyForAlarm(name: string, { object, version }: AlarmSubject): Remedy | undefined {
   if (Object.hasOwn(OF_REFUSALS, name)) return OF_REFUSALS[name as RefusalName]!()
   const remedy = ROWS.get(name)?.remedy({ object: object ?? BLANKS.object, version: version ?? BLANKS.version })

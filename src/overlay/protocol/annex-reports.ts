@@ -114,7 +114,7 @@ const portSchema = z.object({
   object: nameSchema,
   address: z.string().max(64),
   traffic: lenient(trafficFlowSchema),
-  /** Present if a client has connected to the server within the last day. Releases up to 0.4.0 omit this field. */
+  /** Present if a client has connected to the server within the last day. */
   inUse: lenient(z.literal(true))
 })
 
@@ -123,7 +123,7 @@ const lostPeerSchema = z.object({
   peer: peerIdSchema,
   incarnation: count,
   alive: count,
-  /** When the connection broke, in Unix seconds. Releases up to 0.6.0 omit this field. */
+  /** When the connection broke, in Unix seconds. */
   at: lenient(count)
 })
 
@@ -145,7 +145,7 @@ const forcedStopSchema = z.object({
   /** The time that running requests had to finish, and the number of requests that did not. */
   drainMs: count,
   cut: count.optional(),
-  /** The route of one of those requests, if the object is an application. Releases up to 0.8.0 omit it. */
+  /** The route of one of those requests, if the object is an application. */
   route: lenient(z.string().max(200)),
   /** The time that the application had after its stop signal. It is present only if the application was killed. */
   killedAfterMs: count.optional(),
@@ -159,7 +159,7 @@ const frontPageSchema = z.object({
   version: versionSchema,
   /** It is missing if there was no response. */
   status: count.max(999).optional(),
-  /** The status of the health check. Release 0.7.0 omits it, and reports only a 404. */
+  /** The status of the health check. A report that 0.7.0 has stored omits it, and stands for a 404. */
   healthStatus: count.max(999).optional(),
   failure: z
     .object({
@@ -218,7 +218,7 @@ const waitSchema = z.object({
   hasFailed: lenient(z.literal(true)),
   /** The awaited peers. This is present only if the record states the fault of a server instead of the wait. */
   peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED)),
-  /** Whom the upgrade of a group's member waits for once it asks for the permit. Releases up to 0.5.0 lack this field. */
+  /** Whom the upgrade of a group's member waits for once it asks for the permit. */
   awaits: lenient(awaitedMembersSchema)
 })
 export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
@@ -278,7 +278,6 @@ export const patchReportSchema = z.object({
       packages: patchNamesSchema,
       restarted: patchNamesSchema,
       rebooted: z.boolean(),
-      /** Releases up to 0.5.0 omit this field. */
       settings: patchSettingsSchema.optional()
     })
     .optional(),
@@ -345,7 +344,7 @@ export const reportFields = {
   health: lenient(byObjectSchema(objectHealthSchema)),
   workers: lenient(byObjectSchema(z.array(workerSchema).max(MAX_WORKERS))),
   workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
-  /** The verdicts on the newest versions (SPEC L52). Releases up to 0.7.0 lack this field. */
+  /** The verdicts on the newest versions (SPEC L52). */
   proven: lenient(publishedVerdictsSchema),
   smokeFailures: lenient(byObjectSchema(smokeFailureSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
@@ -354,7 +353,7 @@ export const reportFields = {
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
-  /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that release 0.8.0 enforces there. */
+  /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that 0.11.0 enforces there. */
   earlierFaults: lenient(publishedVerdictsSchema),
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   /** The states that a return to kept data has given up, and that no operator has deleted yet. */
@@ -378,7 +377,7 @@ export const reportFields = {
   node: lenient(z.string().regex(/^\d{1,3}\.\d{1,3}\.\d{1,3}$/)),
   /** Present if the peer runs code without a sandbox. */
   isUnconfined: lenient(z.literal(true)),
-  /** Present if the host lacks the server programs of PostgreSQL. Releases up to 0.8.0 lack this field. */
+  /** Present if the host lacks the server programs of PostgreSQL. */
   lacksPostgres: lenient(z.literal(true)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */

@@ -66,17 +66,17 @@ const safetyFields = {
   lastFailures: lenient(
     byObjectSchema(z.object({ version: versionSchema, retries: count, finding: z.enum(FINDING_LEVELS).optional() }))
   ),
-  /** How many retries the peer knows for the versions that it runs or awaits, if any. Releases up to 0.7.0 lack this field (SPEC S58). */
+  /** How many retries the peer knows for the versions that it runs or awaits, if any (SPEC S58). */
   retries: lenient(z.array(z.object({ version: versionSchema, count }))),
   /** The versions against which the peer had stored a report that is now damaged (SPEC S58). */
   lostReports: lenient(z.array(versionSchema)),
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
   removing: lenient(z.array(nameSchema)),
-  /** The newest releases that hosts have served (SPEC L46). Releases up to 0.6.0 lack this field. */
+  /** The newest releases that hosts have served (SPEC L46). */
   releases: lenient(releaseFactsSchema),
   /** For each object whose release has a smoke test, how that test stands on this host (SPEC L53). */
   smokeTests: lenient(byObjectSchema(smokeTestSchema)),
-  /** The failures of a version's adapters and outgoing calls on this peer (SPEC S68). Releases up to 0.9.0 lack this field. */
+  /** The failures of a version's adapters and outgoing calls on this peer (SPEC S68). */
   codeFaults: lenient(codeFaultsSchema),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
   runs: lenient(runFactsSchema),
@@ -99,33 +99,33 @@ const peerFields = {
    * (SPEC D34).
    */
   keeps: lenient(z.array(versionSchema).max(MAX_KEPT_BUNDLES)),
-  /** The release of upstart-peer that the peer runs, with its commit. Release 0.1.0 does not publish this field. */
+  /** The release of upstart-peer that the peer runs, with its commit. */
   release: lenient(z.string().regex(/^[\w.+-]{1,64}$/)),
-  /** The setting `may-be-off`, which only the status reads (SPEC C52). Releases up to 0.6.0 lack this field. */
+  /** The setting `may-be-off`, which only the status reads (SPEC C52). */
   mayBeOffMs: lenient(count.max(MAX_MAY_BE_OFF_MS)),
   /** When another peer lists this peer as lost, this peer raises the number to show that it is still running. */
   alive: lenient(count),
-  /** Whether the reports are complete. Earlier releases report only a part, and lack this field. */
+  /** Whether the reports are complete. */
   reportsAll: lenient(z.boolean()),
-  /** Whether the peer applies the minimum ready time of servers. Releases up to 0.2.0 do not, and lack this field. */
+  /** Whether the peer applies the minimum ready time of servers. */
   appliesMinReady: lenient(z.boolean()),
-  /** Whether the peer takes turns for restarts and maintenance. Earlier releases do not, and lack this field. */
+  /** Whether the peer takes turns for restarts and maintenance. */
   takesTurns: lenient(z.boolean()),
-  /** Whether an unready server takes the permit unless it is forced. Releases up to 0.3.0 skip the permit, and lack this field. */
+  /** Whether an unready server takes the permit unless it is forced. */
   repairsInTurn: lenient(z.boolean()),
-  /** Whether the peer publishes the facts of its waits. Releases up to 0.4.0 state them only in sentences, and lack this field. */
+  /** Whether the peer publishes the facts of its waits. */
   publishesWaits: lenient(z.boolean()),
-  /** Whether the peer reads the acceptances of single findings. Releases up to 0.3.0 do not, and lack this field. */
+  /** Whether the peer reads the acceptances of single findings. */
   takesAcceptances: lenient(z.boolean()),
-  /** Whether the peer does without the bundles of older versions that have no adapter. Releases up to 0.4.0 lack this field. */
+  /** Whether the peer does without the bundles of older versions that have no adapter. */
   dropsOldCode: lenient(z.boolean()),
-  /** The kinds of directive that the peer obeys. Releases up to 0.4.0 do not read directives, and lack this field. */
+  /** The kinds of directive that the peer obeys. */
   obeys: lenient(z.array(directiveKindSchema)),
-  /** Whether the peer drops the directives that are no longer needed. Releases up to 0.6.0 do not, and lack this field. */
+  /** Whether the peer drops the directives that are no longer needed. */
   dropsDirectives: lenient(z.boolean()),
-  /** Identifies this start of the peer, for the orders of `migrateOnce`. Releases up to 0.5.0 cannot run it, and lack this field. */
+  /** Identifies this start of the peer, for the orders of `migrateOnce`. */
   startId: lenient(startIdSchema),
-  /** The patches of its host, on which the timers of other hosts depend. Releases up to 0.4.0 lack this field. */
+  /** The patches of its host, on which the timers of other hosts depend. */
   patch: lenient(patchReportSchema)
 }
 
@@ -145,7 +145,7 @@ const hashesSchema = (maxCount: number) => z.array(z.string().length(HELD_HASH_L
 const listingSchema = (maxCount: number, maxBytes: number) =>
   z.object({
     held: hashesSchema(maxCount),
-    /** Continues `held`, whose limit earlier releases enforce. */
+    /** Continues `held`, whose limit 0.11.0 enforces. */
     further: hashesSchema(maxCount).optional(),
     /** The documents that another peer lists, and that this peer has but does not pass on (SPEC T20). */
     dropped: hashesSchema(maxCount).optional(),

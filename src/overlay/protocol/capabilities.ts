@@ -1,6 +1,6 @@
 /**
  * Declares what a peer of this release can do. The daemon, the simulator and the swarms all start their peers with this
- * declaration, so that what is simulated is what runs. A peer without it behaves like one of an earlier release.
+ * declaration, so that what is simulated is what runs. Peers and commands of 0.11.0 rely on the flags.
  */
 import { DIRECTIVE_KINDS } from '../../statements/statement.ts'
 import type { AnnexFields } from './annex.ts'

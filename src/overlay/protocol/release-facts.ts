@@ -27,7 +27,7 @@ export const showsCleared = (
   { version, hash }: { version: number; hash: string }
 ): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true
 
-/** Release 0.8.0 ignores a longer list. */
+/** Release 0.11.0 ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
 /** A peer stores as many verdicts as it can publish in the two lists of its annex. */
 export const MAX_STORED_VERDICTS = 2 * MAX_PUBLISHED_VERDICTS

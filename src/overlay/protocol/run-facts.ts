@@ -46,7 +46,7 @@ export const runFactsSchema = z.object({
   facts: z.array(runFactSchema).max(MAX_RUN_FACTS),
   /** For each object, the newest version whose code has begun to fail after the run of a later release had begun. */
   broken: byObjectSchema(versionSchema),
-  /** The runs that an operator has declared to be over. Releases up to 0.6.0 learn that only from the directive. */
+  /** The runs that an operator has declared to be over. */
   overridden: z.array(runIdSchema).max(MAX_PUBLISHED_OVERRIDES).optional(),
   /** The runs whose commands this peer is running now. An operator may have overridden them, which does not end them. */
   live: z

@@ -9,7 +9,7 @@ export const MAX_SMOKE_OUTPUT = 600
 export const smokeTestSchema = z.object({
   version: versionSchema,
   state: z.enum(['due', 'passed', 'failed', 'skipped']),
-  /** Set if the test has passed, although it has met only redirects to HTTPS. Releases up to 0.9.0 ignore this field. */
+  /** Set if the test has passed, although it has met only redirects to HTTPS. */
   wasOnlyRedirected: z.literal(true).optional()
 })
 

@@ -68,7 +68,7 @@ export const turnSchema = z.object({
   note: textSchema.optional(),
   /** What the member is waiting for. */
   reason: textSchema.optional(),
-  /** This is present while the turn is `waiting`. Releases up to 0.5.0 lack this field. */
+  /** This is present while the turn is `waiting`. */
   awaits: lenient(awaitedMembersSchema),
   /** When the member stops waiting for a hook that responds with "not yet", in Unix seconds. */
   deadline: count.max(Date.UTC(9999, 0) / 1000).optional(),
@@ -141,8 +141,8 @@ export interface LocalTurnState {
 /**
  * What is wrong with a server (SPEC X5):
  * - `stopped`: It has no process.
- * - `unready`: It runs, has not been ready for a while, and its peer is in no outage. Release 0.4.0 lets a repair stop next to such
- *   a member, so later releases say this only of a server that has not failed.
+ * - `unready`: It runs, has not been ready for a while, and its peer is in no outage. An annex says this only of a server that
+ *   has not failed.
  * - `stalled`: It is in an outage that will not end without an operator.
  */
 export const conditionSchema = z.enum(['stopped', 'unready', 'stalled'])
@@ -163,7 +163,7 @@ interface Conditions {
   readonly unreadiness?: Readonly<Record<string, Unreadiness>> | undefined
 }
 
-/** Release 0.4.0 does not say whether an unready server has failed, so it counts as failed. */
+/** An unready server whose cause is not known counts as failed. */
 export const readUnreadiness = ({ conditions, unreadiness }: Conditions, object: string): Unreadiness | undefined =>
   unreadiness?.[object] ?? (conditions?.[object] === 'unready' ? 'failed' : undefined)
 

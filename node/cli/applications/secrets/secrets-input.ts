@@ -34,7 +34,7 @@ const MAX_BYTES = 128 * 1024
 const wrong = (problem: string, fix: string): Refusal =>
   new Refusal('WrongSecrets', `nothing was sent, because ${problem}`, { fix })
 
-/** A path takes precedence over a name, because earlier releases accepted only paths. */
+/** A path takes precedence over a name. */
 async function listMeant(given: string | undefined, contextFile: string | undefined): Promise<string[]> {
   if (given === undefined) return listOwn()
   if (given.includes('/') || findServiceFile(given) !== undefined) return [given]

@@ -81,7 +81,7 @@ async function listDropped(history: ReleaseHistory, target: ServiceVersion): Pro
   return dropped.size === 0 ? undefined : [...dropped]
 }
 
-/** @param foreseen the target by the status alone, which a peer of an earlier release reports without the APIs */
+/** @param foreseen the target by the status alone */
 async function prepareBuilt(
   session: UndoSession,
   known: Status,

@@ -60,7 +60,7 @@ export class LostPeers {
     for (const peer of before.filter((one) => !neighbours.isConnected(one))) {
       const record = view.get(peer)
       const { alive = 0, reportsAll } = this.#init.core.annexOf(peer)
-      // Skip peers that run an earlier release, because they cannot refute a claim.
+      // A claim names a counter in the annex, so it needs that annex.
       if (record !== undefined && reportsAll !== undefined)
         this.#claims.set(peer, {
           peer,

@@ -1,6 +1,6 @@
 /**
  * Publishes when this peer last served a call to a version that is too old for the census. The census covers only the
- * newest versions of an object, and peers of earlier releases reject any other version in the census. The times of calls to
+ * newest versions of an object, and peers reject any other version in the census. The times of calls to
  * older versions are therefore published in the annex.
  */
 import { HOUR_MS } from '../../../../src/overlay/gossip/census-line.ts'

@@ -55,7 +55,7 @@ export function findCase(
     const fault = conditions[object] === 'stopped' ? 'has no process' : 'is not ready'
     return { peer, symptom: 'down', reason: `does not serve: its server ${fault}` }
   }
-  // Earlier releases report call counts only in the record, and only when a guard needs them.
+  // Until the annex has arrived, only the record may have call counts.
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
     const now = formatFailureRate(recent)

@@ -13,7 +13,7 @@ export interface HostSigns {
   symptom: Symptom | 'installation' | undefined
   /** Whether the host reports a problem of its own that explains the symptom. */
   isExplained?: boolean
-  /** `witness` means that the host is serving requests well. Peers of earlier releases do not report their traffic. */
+  /** `witness` means that the host is serving requests well. */
   traffic?: 'witness' | 'unreported' | undefined
   /** Whether the requests that fail now had worked at this version. */
   hadWorked?: boolean

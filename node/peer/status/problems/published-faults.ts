@@ -26,7 +26,7 @@ export function toFault(problem: Problem): Fault {
     object: subject.object,
     version: subject.version,
     id: subject.name,
-    // Earlier releases accept only two grades.
+    // An annex has only two grades.
     asks: severity === 'asks' || undefined,
     since: Math.floor(Date.parse(since) / 1000)
   }).flatMap(([name, value]) =>
@@ -66,7 +66,7 @@ export function fromFaults(peer: string, faults: readonly Fault[], now: number):
       ...(isPast ? { since: new Date(since * 1000).toISOString() } : {})
     }
   })
-  // Earlier releases publish no `id`, so several of their faults can have the same subject.
+  // The `id` is optional, so several faults can have the same subject.
   return [...Map.groupBy(read, keyOf).values()].flatMap((same) =>
     same.map((one, at) => (at === 0 ? one : { ...one, subject: { ...one.subject, name: `${at + 1}` } }))
   )

@@ -276,7 +276,6 @@ export const VERSION_KINDS = {
           'if the fault has passed',
           step('start the host that reported it', null, hostOf(status, absent))
         ),
-        // A peer of upstart-peer 0.7.0 ends such a report only when its host is removed.
         isStored
           ? option(
               'retry',

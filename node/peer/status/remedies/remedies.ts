@@ -106,6 +106,7 @@ function splitBySize(findings: readonly RankedFinding[]): RankedFinding[][] {
 export function offerAcceptance(status: Status, version: number, accepted: readonly string[] = []): Remedy {
   const halting = listHalting(status, version)
   const open = listOpenFindings(halting).filter(({ id }) => !accepted.includes(id))
+  // The findings in a result that 0.3.0 has stored have no ids.
   const earlier = halting.find(({ result }) => result.totals === undefined)
   const cut = halting.find((one) => countUnlisted(one) > 0)
   const options = acceptFindings(
@@ -118,16 +119,8 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
     const list = upstart`findings ${peerArgument(status, cut.peer.peer)}`
     return [...options, ...advise('inspect', 'list the other findings', list)]
   }
-  // The plain command covers the findings of all peers, so it is offered only after those that have ids are decided.
   if (open.length > 0 || earlier === undefined) return options
-  const name = nameIn(status, earlier.peer.peer)
-  const found = new Set(halting.flatMap(({ result }) => (result.totals === undefined ? result.findings : [])))
-  if (found.size === 1) {
-    const accept = step('accept it, which ends the rehearsals of this version', upstart`accept ${version} --wait`)
-    return [option('accept', `if what ${name} found is intended`, accept)]
-  }
-  const update = step(`update upstart-peer on ${name}, because release 0.3.0 cannot accept single findings`)
-  return [option('retry', 'if the findings are intended', update, step('rehearse again', upstart`retry ${version}`))]
+  return advise('retry', 'rehearse again, so that the findings get ids', upstart`retry ${version}`)
 }
 
 /** @param peer a peer whose rehearsal has halted the version */

@@ -52,7 +52,7 @@ function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
   )
 }
 
-/** Peers of release 0.5.0 do not publish `isReversible`, but a rehearsal that has left nothing out includes the rollback. */
+/** A result that 0.5.0 has stored lacks `isReversible`, but a rehearsal that has left nothing out includes the rollback. */
 export function showsReversible({ isReversible, isIrreversible, scope, totals }: RehearsalResult): boolean {
   const isComplete = scope === 'all' && totals?.notCompared === 0
   return isReversible ?? (isComplete && isIrreversible !== true)

@@ -115,8 +115,7 @@ export interface History {
   /** How many older upgrades `items` leaves out. Only the stream of the dashboard leaves out any. */
   omittedVersions?: number
   /**
-   * The problems, crashes, turns and ends of roll-outs, oldest first. Peers of earlier releases omit this field. Events are not
-   * among the items, because earlier releases would not understand a new kind of item.
+   * The problems, crashes, turns and ends of roll-outs, oldest first. They are not among the items.
    */
   events?: FleetEvent[]
   /** The acceptances of single findings, oldest first. The field is omitted if there are none. */

@@ -128,7 +128,7 @@ export function isOnlyIncomplete(status: Pick<Status, 'peers'>, version: number)
   return halting.length > 0 && halting.every(({ result }) => isIncomplete(result))
 }
 
-/** Returns the position of a rehearsal's worst rank. For release 0.3.0, it is the worst rank that its level may stand for. */
+/** Returns the position of a rehearsal's worst rank. If its findings are not listed, it is the worst rank that its level may stand for. */
 function worstRank(rehearsal: PeerRehearsal): number {
   const assumed = rehearsal.result.level === 'data' ? 'data' : 'failures'
   return RANKS.indexOf(listOpenFindings([rehearsal])[0]?.rank ?? assumed)

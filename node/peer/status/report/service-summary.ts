@@ -45,7 +45,7 @@ export function formatFigures({ calls, failed, p50Ms, p99Ms }: Figures): Omit<Tr
   return { errors, p50: formatLatency(p50Ms), p99: formatLatency(p99Ms) }
 }
 
-/** Formats a version's traffic. It is "unknown" if all peers run earlier releases, which do not report their calls. */
+/** Formats a version's traffic. It is "unknown" if no peer has reported its calls. */
 export function formatTraffic({ reporting, peers, perSecond, recent }: VersionTraffic): TrafficTexts {
   if (reporting === 0) return { rate: 'unknown', errors: 'unknown', p50: 'unknown', p99: 'unknown' }
   const part = reporting < peers ? ` at ${reporting} of ${peers} peers` : ''

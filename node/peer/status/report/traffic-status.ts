@@ -24,8 +24,7 @@ export interface VersionTraffic {
   object: string
   version: number
   /**
-   * The number of known peers that run the version, and how many of them report traffic. Peers of earlier releases do not
-   * report traffic.
+   * The number of known peers that run the version, and how many of them report traffic. A full annex omits it.
    */
   peers: number
   reporting: number
@@ -246,11 +245,11 @@ function describeCanaries(
   const [subject, has] =
     peers.length === 1 ? [`the canary ${shortPeer(peers[0]!)}`, 'has'] : [`the ${peers.length} canaries`, 'have']
   if (unreported === peers.length)
-    return `it is unknown how many calls ${subject} ${has} served at version ${version}, because earlier releases of upstart-peer do not report calls`
+    return `it is unknown how many calls ${subject} ${has} served at version ${version}, because no report has arrived`
   const calls = served === 0 ? '0 calls' : `at least ${formatCount(served, 'call')}`
   const notes = [
     ...(probes === undefined ? [] : [`not counting at least ${formatCount(probes, 'health check')}`]),
-    ...(unreported === 0 ? [] : [`not counting ${formatCount(unreported, 'peer')} running an earlier release`]),
+    ...(unreported === 0 ? [] : [`not counting ${formatCount(unreported, 'peer')} without a report`]),
     ...(served === 0 && unreported === 0 ? ['so real traffic has not tested that version yet'] : []),
     ...(required !== null && served < required ? [`and the schedule requires ${required.toLocaleString('en')}`] : [])
   ]

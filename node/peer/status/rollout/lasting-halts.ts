@@ -7,7 +7,6 @@ import type { LoggedUpgrade, Status } from '../report/status.ts'
 import type { Obstacle } from './peer-obstacles.ts'
 
 export function findLastingHalts(status: Status, peer: string): Obstacle[] {
-  // Peers of earlier releases report no standing, and end a halt when its reporter is removed.
   const open = status.log.filter(({ standing = 'withdrawn', aborted }) => standing !== 'withdrawn' && !aborted)
   const lasting = open.filter((one) => isHaltedBy(status, one, peer) && !isClearedWithout(status, one, peer))
   return lasting.map(({ version }) => ({

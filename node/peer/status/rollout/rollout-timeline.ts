@@ -34,7 +34,7 @@ export interface Tally {
   by: 'records' | 'census' | 'sample'
   /** The age of the census in milliseconds. Peers that stopped within this time may still be counted. */
   ageMs: number
-  /** Upgrades that happened within this many milliseconds may be missing from the census. Peers of earlier releases omit this field. */
+  /** Upgrades that happened within this many milliseconds may be missing from the census. */
   newsMs?: number
   /** The number of peers whose records are known, excluding peers that have left. */
   known: number

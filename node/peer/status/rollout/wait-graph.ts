@@ -210,7 +210,7 @@ export class WaitGraph {
     if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
     if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
     if (isHeld || staysHalted) return 'blocked'
-    // Releases up to 0.4.0 do not say what a server with a fault waits for.
+    // A full annex does not say what a server with a fault waits for.
     const isAtPermit = hidden === undefined ? isHidden && record.why === undefined : hidden.kind === 'permit'
     if (isAtPermit) return this.#judgePermit(peer, object)
     for (const id of wait.peers) {

@@ -1,5 +1,5 @@
 /**
- * Stores and spreads the signed documents that travel in annexes, which earlier releases forward without reading them. A peer lists
+ * Stores and spreads the signed documents that travel in annexes. A peer lists
  * the documents that it passes on, and offers those that another peer does not list. An annex has room for only a few, so the others
  * take turns. `acceptances.ts` and `directives.ts` say which documents are passed on, and what happens when the store is full.
  */

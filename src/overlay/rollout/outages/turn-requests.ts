@@ -356,7 +356,7 @@ export class TurnRequests {
     else if (hang !== undefined) hang.isRefused = true
   }
 
-  // ---- reports, in the terms that release 0.3.0 reads
+  // ---- reports
 
   /** The outage, unless it consists only of an upgrade. */
   get #held(): (Turn & NonNullable<LocalTurnState['held']>) | undefined {

@@ -389,10 +389,9 @@ function permitView(
       if (record === undefined) return PHRASES.noRecord
       if (hasLeft(record)) return 'has left'
       if (!context.isConnected(peer) || reports.isOutdated(peer)) return PHRASES.unreachable
-      // The member may not know of its exclusion yet, and releases up to 0.4.0 keep using the permit even then (P10).
+      // The member may not know of its exclusion yet (P10).
       if (record.permit?.holding === true && statements.excluded(group, peer, record.permit.askedUnder))
         return 'still uses a permit from before its exclusion'
-      // Release 0.3.0 never says why it is not ready, so it always counts as down.
       const annex = repair === 'none' ? undefined : view.annexes.get(peer)?.annex
       const isIgnored = (name: string): boolean =>
         annex !== undefined && mayRepairNextTo(repair === 'failed', readUnreadiness(annex, name))

@@ -28,7 +28,7 @@ export function isDismissed(report: HaltReport, commands: KnownCommands): boolea
   return earlier < commands.statements.retries(report.release.entry.hash, report.peer)
 }
 
-/** Returns undefined if the host has not signed that number, as peers of earlier releases do not. */
+/** Returns undefined if the host has not signed that number, as in a report that was stored before 0.8.0. */
 export function countEarlierRetries(report: HaltReport): number | undefined {
   const { lastFailures, retries } = report.sighting.annex?.annex ?? {}
   const { version } = report.release

@@ -49,7 +49,7 @@ class ReleasePeer extends LonePeer {
   }
 }
 
-describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', () => {
+describe('a peer and the releases of a service file (SPEC L26, B1, B2)', () => {
   it('L26: a peer that is behind installs only the newest release', () => {
     const peer = new ReleasePeer()
     for (let count = 0; count < 20; count++) peer.inject(HELD)
