@@ -29,8 +29,6 @@ export const EARLIER_RELEASES = [
 export const PHRASES = {
   crashed: "the object's process ended during the call",
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
-  adoptionFailed: 'the last try failed',
-  notAllowed: ', which this peer does not allow',
   unreachable: 'cannot be reached',
   busy: 'the peer is busy with',
   noRecord: 'has sent no record',
@@ -42,18 +40,12 @@ const PATTERNS = {
   // This pattern is not anchored, because the phrase also appears in the error of an object that made the failed call.
   crashed: new RegExp(PHRASES.crashed),
   outOfMemory: new RegExp(`${PHRASES.crashed}: ${PHRASES.outOfMemory('\\d+')}`),
-  adoptionFailed: new RegExp(PHRASES.adoptionFailed),
-  notAllowed: new RegExp(PHRASES.notAllowed),
   // A bundle that release 779d497 packed prints this text as its last line when its program is killed, and then exits with code
   // 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/,
   // If a program exits with code 0, a bundle that a release from a584021c to 0.2.0 packed prints this text as its last line, and
   // then kills its own process with SIGTERM.
-  programExitedWithZero: /^the program ended: \S+ exited with code 0\b/,
-  // The version whose bundle a peer is fetching, unless its disk or the upload hours explain the wait.
-  fetchedVersion: /(?<=^fetches the bundle of version )\d+(?=: \d+ of \d+ pieces$)/,
-  // Releases up to 0.4.0 say only in the reason of a record that a hook has timed out.
-  timeoutSetting: /(?<=to allow more time, set ")timeouts\.\w+/
+  programExitedWithZero: /^the program ended: \S+ exited with code 0\b/
 }
 
 /**

@@ -48,8 +48,8 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   }
 
   /**
-   * The peer starts before the node has any connection, because a daemon of release 0.10.0 or older tries the overlay protocol only once
-   * on each. A refusal then also finds the node with nothing to close. Only the repair of a damaged store has to wait for the node.
+   * The peer starts before the node has any connection, so that a refusal finds
+   * the node with nothing to close. Only the repair of a damaged store has to wait for the node.
    */
   async beforeStart(): Promise<void> {
     const options = this.#readOptions()

@@ -478,7 +478,7 @@ export class Simulator implements Fleet {
             : contacts.map((node) => ({ peer: peerName(node), addresses: [addressOf(node)] })),
         seed: this.#random.bits(),
         limits,
-        ...(scenario.isLean === true ? { rehearses: true } : CAPABILITIES),
+        ...(scenario.isLean === true ? { rehearses: true, isLean: true } : CAPABILITIES),
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
       }
       this.machines.push(new Machine(context, init, index, group))

@@ -50,8 +50,7 @@ const isServer = ({ server }: HostedObject): boolean => server !== undefined
 
 function buildContent(peer: Components): RecordContent {
   const { context, host } = peer
-  // A lean simulated peer has no annex.
-  if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
+  if (!context.init.isLean) context.annex = withWaits(context.annex, peer.objects.all)
   context.annex = withRetries(context)
   const { log, labels, addresses, annex } = context
   const objects = buildVersionVector(context)

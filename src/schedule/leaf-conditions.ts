@@ -83,10 +83,7 @@ interface Rules<Leaf extends LeafCondition> {
 
 const shareSchema = z.int().min(1).max(MILLION)
 const labelSchema = z.string().max(64)
-/**
- * The number of calls that the first peers must have served in total. Peers of earlier releases do not know this field, so they
- * do not upgrade if it is set.
- */
+/** The number of calls that the first peers must have served in total. */
 const minimumCallsSchema = z.int().min(1).max(MAX_MINIMUM_CALLS).optional()
 
 /** The error for an unknown kind lists the kinds in the order of these rows. */

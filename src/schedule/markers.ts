@@ -16,10 +16,7 @@ export const MAX_PORTS = 16
 
 export type Marker =
   | ServerConstraint
-  /**
-   * Lists the fields of a server's recipe that release 0.2.0 would silently ignore (SPEC X1). That release does not know this
-   * kind, so it waits. It is separate from `server`, so that such a peer still recognizes the class as a server.
-   */
+  /** Lists some optional fields that a server's recipe uses (SPEC X1). Signed schedules contain it, but no peer depends on it. */
   | { kind: 'recipe'; uses: RecipeField[] }
   | UnitConstraint
   /**
@@ -33,7 +30,7 @@ export type Marker =
   | PassedHosts
   | FirstHosts
   | SharedCode
-  /** Names the features that a peer must have. It lists only those that release 0.6.0 lacks, because that release waits for the kind itself. */
+  /** Names the features that a peer must have. */
   | { kind: 'requires'; features: string[] }
 
 export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const

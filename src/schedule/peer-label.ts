@@ -1,7 +1,4 @@
-/**
- * The label with which `where` selects a peer by its id. Every peer has it without a setting, but does not publish it. Peers of
- * releases up to 0.4.0 lack it, so they take such a version to be meant for another peer.
- */
+/** The label with which `where` selects a peer by its id. Every peer has it without a setting, but does not publish it. */
 export const PEER_LABEL = 'upstart.peer'
 
 type Labels = Readonly<Record<string, string>>

@@ -1,5 +1,5 @@
 /**
- * The order of `upstart restart --force` (SPEC X23). Earlier releases would treat it as a forgery, so it is no statement: the command
+ * The order of `upstart restart --force` (SPEC X23). It is no statement: the command
  * gives it to one peer directly, and that peer neither stores nor forwards it. It names one process of that peer, which obeys it once.
  */
 import { z } from 'zod'

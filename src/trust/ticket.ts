@@ -22,7 +22,7 @@ export const ticketBodySchema = z.strictObject({
   number: z.int().min(1).max(Number.MAX_SAFE_INTEGER),
   /**
    * Only a `member` ticket admits a peer. An `operator` may read the status and history, and call objects. A `watcher` may not
-   * call objects. Earlier releases do not know that role, so they refuse a watcher's ticket altogether.
+   * call objects.
    */
   as: z.enum(['member', 'operator', 'watcher']),
   /** The classes that the peer may host, or null if it may host any class. */

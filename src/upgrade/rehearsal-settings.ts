@@ -40,7 +40,7 @@ const settingsSchema = z.object({
   hasMigration: z.boolean().optional(),
   /** It is present only for a release from a service file, which has a verdict of its own (`release-verdict.ts`). */
   release: releaseRulesSchema.optional(),
-  /** For each earlier version, the observers whose calls are repeated at the new version. Releases up to 0.10.0 ignore it. */
+  /** For each earlier version, the observers whose calls are repeated at the new version. */
   repeatedReads: z.record(z.string(), z.array(z.string())).optional(),
   /** The methods and routes whose responses change on purpose. */
   changes: z.array(z.string()).default([]),

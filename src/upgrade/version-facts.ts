@@ -69,7 +69,7 @@ export interface MarkedFacts {
   readonly server: ServerConstraint | undefined
   /** The systemd unit that runs the server, unless the peer runs it. */
   readonly unit: UnitConstraint | undefined
-  /** The fields of the server's recipe that release 0.2.0 does not know. */
+  /** The fields of the server's recipe that the marker `recipe` lists. */
   readonly recipeFields: readonly RecipeField[]
   /** For the rollback of a server, the version whose code it restores (SPEC X8). */
   readonly downgradeTo: number | undefined
@@ -83,7 +83,7 @@ export interface MarkedFacts {
   readonly firstHosts: FirstHosts | undefined
   /** The earlier entries whose bundles hold files of this version, or of its rollback (SPEC U36). */
   readonly sharedCode: Omit<SharedCode, 'kind'>
-  /** The features that a peer must have, beyond those of release 0.6.0. */
+  /** The features that the marker `requires` lists. */
   readonly requiredFeatures: readonly string[]
 }
 

@@ -1,6 +1,6 @@
 /**
- * Builds the rollback to any kept release of an application (SPEC U42). It is an ordinary rollback, so peers of earlier releases
- * install it too. Its bundle has only the modules of the target. A large archive stays in the target's own bundle, which the peers
+ * Builds the rollback to any kept release of an application (SPEC U42). It is an ordinary rollback.
+ * Its bundle has only the modules of the target. A large archive stays in the target's own bundle, which the peers
  * have kept, so the files of the application are neither downloaded, hashed nor sent.
  */
 import { UsageRefusal } from '../../../src/errors.ts'

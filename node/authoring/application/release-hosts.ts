@@ -1,4 +1,5 @@
 /** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
+
 import { UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
@@ -6,6 +7,7 @@ import { all, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import { selectsPeer } from '../../../src/schedule/selected-peers.ts'
+import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { runsWorker } from '../../../src/upgrade/application/application.ts'
 import { independentSchedule } from '../../../src/upgrade/application/independent-hosts.ts'
 import { isAtLeast, isGone, nameOf } from '../../peer/status/report/peer-status.ts'
@@ -135,7 +137,8 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
 export function listEarlierHosts({ peers }: ReleaseHosts, needed: string): PeerStatus[] {
   // An offline host cannot report its release, and must not hold the others back.
   const judged = peers.length === 1 ? peers : peers.filter(({ missed, release }) => !missed || release != null)
-  return judged.filter((peer) => !isAtLeast(peer, needed))
+  // A peer whose annex has not arrived runs at least the oldest supported release.
+  return judged.filter((peer) => !isAtLeast({ ...peer, release: peer.release ?? OLDEST_SUPPORTED.release }, needed))
 }
 
 /** The schedule in the file is for releases. A first installation interrupts nothing, so only the choice of hosts applies to it. */

@@ -45,7 +45,7 @@ export type Step =
 interface Origin {
   /** Whether a simulation object is making this request on behalf of a client's request, which is already counted. */
   inner?: boolean
-  /** The IP address of the listener's client. Releases up to 0.5.0 neither send nor read it. */
+  /** The IP address of the listener's client. */
   client?: string
 }
 

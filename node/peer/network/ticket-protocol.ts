@@ -1,7 +1,6 @@
 /**
- * The ticket protocol (SPEC A20). Operators use it to list the tickets that a peer knows and to deliver new tickets. It is
- * separate from the control protocol, because earlier releases refuse control requests that they do not know. A wire carries
- * one request and one response.
+ * The ticket protocol (SPEC A20). Operators use it to list the tickets that a peer knows and to deliver new tickets.
+ * A wire carries one request and one response.
  */
 import { z } from 'zod'
 import { decodeError, encodeError, Refusal } from '../../../src/errors.ts'

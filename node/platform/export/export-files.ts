@@ -9,7 +9,7 @@ import { lacksSpace, obstacle } from '../../base/os/system-errors.ts'
 import { asPeer, readJson, writeJson } from '../../peer/store/adoption-directory.ts'
 
 const ABOUT = 'export.json'
-/** The marker file in the peer's data directory. Earlier releases ignore it. */
+/** The marker file in the peer's data directory. */
 const MARK = 'exported.json'
 
 const aboutSchema = z.looseObject({

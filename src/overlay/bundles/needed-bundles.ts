@@ -8,7 +8,6 @@
  */
 
 import { getOrInsert, memoize, setBounded } from '../../caches.ts'
-import { PHRASES } from '../../earlier-releases.ts'
 import { formatCommand, upstart } from '../../remedy.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import type { Reason } from '../../schedule/verdict.ts'
@@ -287,13 +286,13 @@ function refusedPermission(target: LineageVersion, allowed: readonly string[] | 
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
   if (decodeVersion(target.upgrade).server !== undefined && allowed.includes(OUTSIDE_NETWORK))
-    return `version ${target.version} is a server and needs the network of the host${PHRASES.notAllowed}; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in the peer's --allow`
+    return `version ${target.version} is a server and needs the network of the host, which this peer does not allow; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in the peer's --allow`
   const refused = missingPermissions(needs, allowed)
   if (refused.length === 0) return undefined
   const what = refused.map((one) => (one === NETWORK ? 'the network' : one)).join(', ')
   const grant = upstart`host set HOST ${refused.map((one) => `allow+=${one}`)}`
   const flags = refused.map((one) => `--allow ${one}`).join(' ')
-  return `version ${target.version} needs ${what}${PHRASES.notAllowed}; run "${formatCommand(grant)}", or restart the peer with ${flags}`
+  return `version ${target.version} needs ${what}, which this peer does not allow; run "${formatCommand(grant)}", or restart the peer with ${flags}`
 }
 
 /** Returns what the operator of this host has to provide before it can run a version (SPEC H11, Y70). */

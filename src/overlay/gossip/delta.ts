@@ -35,7 +35,7 @@ export function buildDelta(missing: Missing): MessageOf<'delta'> | undefined {
   const records = fit(missing.records, 1024)
   const annexes = fit(missing.annexes, 1024)
   if ([roots, entries, statements, records, annexes].every((part) => part.length === 0)) return undefined
-  // Empty optional fields are left out, because peers of earlier releases refuse fields that they do not know.
+  // Empty optional fields are left out, which keeps the message small.
   const ages = missing.agesMs?.some((ageMs) => ageMs > 0) ? { agesMs: missing.agesMs.slice(0, records.length) } : {}
   const rootField = roots.length === 0 ? {} : { roots }
   const annexField = annexes.length === 0 ? {} : { annexes }

@@ -31,7 +31,7 @@ export class Gossip {
     this.roots = new Roots(context, this.history)
     this.census = new Census(context)
     this.view = new View(context, this.census, new NamedSets(context, snapshot))
-    this.hosts = context.init.remembersHosts === true ? new KnownHosts(context, this.view, snapshot) : undefined
+    this.hosts = context.init.isLean ? undefined : new KnownHosts(context, this.view, snapshot)
     this.ownRecord = new SelfRecord(context, this.view, snapshot.get('peer'))
     this.antiEntropy = new AntiEntropy(context, this)
     this.neighbourUpdates = new NeighbourUpdates(context, this)

@@ -18,11 +18,11 @@ const PUBLISHED: AnnexFields = {
   obeys: Object.keys(DIRECTIVE_KINDS)
 }
 
-export type Capabilities = Required<Pick<PeerInit, 'annex' | 'remembersHosts' | 'rehearses'>>
+export type Capabilities = Required<Pick<PeerInit, 'annex' | 'isLean' | 'rehearses'>>
 
 /** @param identity the fields of the annex that differ between peers, or between the starts of one peer */
 export function declareCapabilities(
   identity: Pick<AnnexFields, 'name' | 'formerName'> & { release: string; startId: string }
 ): Capabilities {
-  return { annex: { ...identity, ...PUBLISHED }, remembersHosts: true, rehearses: true }
+  return { annex: { ...identity, ...PUBLISHED }, isLean: false, rehearses: true }
 }

@@ -19,8 +19,11 @@ export interface PeerInit {
   allowed?: readonly string[] | undefined
   /** Whether the driver performs `rehearsal` effects. Otherwise no version is rehearsed. */
   rehearses?: boolean
-  /** Whether the peer stores the hosts that it has known, for the status, the choice of canaries and the halts (O31). */
-  remembersHosts?: boolean
+  /**
+   * A lean peer publishes no waits or verdicts, takes no acceptances or directives, and remembers no hosts (O31). A simulation of a
+   * million peers needs that to fit into memory.
+   */
+  isLean?: boolean
   /** The hours in which the peer sends bundles to other peers. By default, it sends them at any time. */
   uploadHours?: DailyWindow | undefined
   /** The signed ticket that admits this peer to a private fleet. */

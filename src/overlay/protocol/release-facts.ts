@@ -46,7 +46,7 @@ const verdictSchema = z.object({
   hash: z.string().length(RELEASE_HASH_LENGTH),
   /** Whether it has stayed up. */
   isSteady: z.boolean(),
-  /** Release 0.8.0 requires this list, and fills it with the routes that have worked. */
+  /** Release 0.11.0 requires this list. Only the verdicts that 0.8.0 has stored fill it, with the routes that have worked. */
   routes: z.array(z.string().max(200)).max(4),
   hasServedRequests: lenient(z.literal(true)),
   hasPassedSmokeTest: lenient(z.literal(true)),

@@ -93,9 +93,7 @@ export class Releases {
     this.#membership = membership
     this.guards = new Guards(context, gossip, this)
     if (context.annex.startId !== undefined) this.runs = new MigrationRuns(host, gossip.view, membership, snapshot)
-    // A lean simulated peer has no annex.
-    if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
-      this.#openVerdicts(snapshot.get(STEADY_RELEASES))
+    if (snapshot.has(STEADY_RELEASES) || !context.init.isLean) this.#openVerdicts(snapshot.get(STEADY_RELEASES))
     this.#codeFaults = new CodeFaults(this, snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     if (remembered !== undefined) this.#openApplications(remembered)

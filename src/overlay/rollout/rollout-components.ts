@@ -101,9 +101,10 @@ export class ObjectHost {
     this.permit = new OwnPermit(context, view, membership, snapshot.get('permit'))
     this.outage = new Outage(this, snapshot.get(OUTAGE))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
-    this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
-    this.directives =
-      context.annex.obeys === undefined ? undefined : new Directives(context, gossip, () => this.releases.runs?.ledger)
+    this.acceptances = context.init.isLean ? undefined : new Acceptances(context, gossip)
+    this.directives = context.init.isLean
+      ? undefined
+      : new Directives(context, gossip, () => this.releases.runs?.ledger)
     this.rehearsals =
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership, this) : undefined
     this.releases = new Releases(this, gossip, membership, snapshot)

@@ -1,6 +1,6 @@
 /**
  * Decides whether the hosts of a version are independent, so that an offline host holds no other host back (SPEC S53). The rule
- * needs no field of its own in the manifest, so peers of release 0.5.0 can install such a version too.
+ * needs no field of its own in the manifest.
  */
 import { defaultSchedule } from '../../schedule/dsl.ts'
 import type { Schedule } from '../../schedule/schedule.ts'

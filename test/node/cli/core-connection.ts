@@ -43,7 +43,7 @@ export class CoreConnection {
     this.#aheadMs = aheadMs
     const signing = authority(fleet.trust, seedOf(200))
     const said = { group: 'g', labels: { region: 'eu' }, addresses: ['/ip4/127.0.0.1/tcp/1'], classes: null }
-    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer, ...(annex && { annex }) }
+    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer, ...(annex && { annex, isLean: false }) }
     const clock = Object.defineProperty({ now: 0 }, 'now', { get: () => this.now })
     this.#driver = new LonePeer(init, undefined, { authority: signing, clock })
   }

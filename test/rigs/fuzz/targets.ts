@@ -198,7 +198,7 @@ class Core {
       ...{ peer: own.peer, group: 'g0', labels: {}, addresses: [], classes: null, bootstrap: [], seed: 1 },
       ticket: admitted(own.peer)
     }
-    this.#peer = new Peer(init, own, new Map())
+    this.#peer = new Peer({ isLean: true, ...init }, own, new Map())
     this.#step({ type: 'boot', bundles: [] })
     this.#meet()
   }

@@ -259,7 +259,8 @@ export class LonePeer {
     }
     // Entries are told apart by the identity of their bytes, which a clone does not have.
     const snapshot = new Map([...this.durable].map(([key, value]) => [key, this.#original(key) ?? value]))
-    return new Peer(init, authority, snapshot)
+    // Most tests concern one part of the core, and are easier to follow without the annexes of the other parts.
+    return new Peer({ isLean: true, ...init }, authority, snapshot)
   }
 
   #original(key: string): Uint8Array | undefined {

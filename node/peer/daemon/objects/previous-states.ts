@@ -43,7 +43,7 @@ const DISCARDED = 'discarded-'
 /** The suffix of the file that holds a `Replacement`. It lies next to the attempt's directory at first, and then next to the state. */
 const REPLACEMENT = '.replaced.json'
 const GIVEN_UP_MARKER = '.given-up'
-/** Earlier releases do not know this name, so they never delete such a state. */
+/** A state with this name is never deleted automatically. */
 const GIVEN_UP = /^version-(\d+)-given-up-(\d+)$/
 /** The empty file that stands for a state that has made way, until its day would have ended. */
 const EVICTED = /^version-(\d+)-until-(\d+)\.evicted$/

@@ -6,8 +6,6 @@
  *    milliseconds, but only its order matters.
  * 2. The peer also publishes its gaps. A gap lies between the mark that a start has found on the disk and the first mark of that start.
  * 3. A neighbour that has seen a mark within a gap says so. The disk has forgotten that mark, and whatever else was written then.
- *
- * Peers of earlier releases do not remember marks, so a peer that has only such neighbours cannot learn this from them.
  */
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'

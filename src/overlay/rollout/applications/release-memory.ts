@@ -207,8 +207,9 @@ export class ReleaseMemory {
     if (this.#host.halts?.hasLost(entry, object) === true) return undefined
     const isOnTrial = (): boolean => standings.judge(object, release).standing === 'on trial'
     if (standings.hosts.skipsCanaries(release)) return isOnTrial() ? now : undefined
-    const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))
-    if (witnesses.length === 0) return undefined
+    // Each host measures only its own soak.
+    const own = hosts.find(({ peer }) => peer === this.#host.context.self)
+    if (own === undefined || own.objects[object]!.version !== version) return undefined
     if (abortOf(this.#host, entry) !== undefined || !isOnTrial()) return undefined
     const running = hosts.filter((one) => statusIn(one, object, entry).state === 'runs')
     const eligible = hosts.filter((one) => standings.hosts.isReachable(one) && selectsPeer(schedule.when, one))
@@ -217,8 +218,8 @@ export class ReleaseMemory {
     const awaited = eligible.filter((one) => running.includes(one) || holdOf?.(one) !== 'in force')
     const needed = countFirstHosts(gates, awaited)
     // A host that is down for its next release is not unhealthy, but it may return minutes later, and has served nothing meanwhile.
-    const isWatchedServing = witnesses.some((one) => running.includes(one) && one.objects[object]!.serving)
-    const isServing = running.length >= needed && isWatchedServing
+    const isServingHere = running.includes(own) && own.objects[object]!.serving
+    const isServing = running.length >= needed && isServingHere
     const isEverywhere = running.length > needed && eligible.every((one) => running.includes(one))
     const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)
     const soakedAt = this.#countSoak(object, entry, soakMs, isServing, now)
@@ -226,12 +227,6 @@ export class ReleaseMemory {
     const calls = running.reduce((sum, { peer }) => sum + guards.served(peer, entry, object), 0)
     // A deadline may have let the other hosts go on without those calls.
     return calls >= gates.minimumCalls || running.length > needed ? now : NEVER
-  }
-
-  /** The peers of earlier releases measure no soak, so their neighbours do it for them. */
-  #isWatched(host: KnownHost): boolean {
-    const { context } = this.#host
-    return host.peer === context.self || (context.isNeighbour(host.peer) && !this.#host.standings.hosts.remembers(host))
   }
 
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */

@@ -1,8 +1,3 @@
-/**
- * Tracks the classes whose initial state on this peer is the data of an existing service on the host (SPEC Z2, Z3). The
- * object is installed once `upstart adopt` has copied that data, and stops permanently if the service takes its data back.
- */
-import { PHRASES } from '../../../earlier-releases.ts'
 import { Refusal } from '../../../errors.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
@@ -82,7 +77,7 @@ export class AdoptedClasses {
     if (adoption === undefined || adoption.step === 'given' || adoption.step === 'prepared') return undefined
     if (adoption.step === 'returned')
       return `its data is being returned to the original service: upstart adopt ${object} --undo`
-    const failure = adoption.failure === undefined ? '' : ` (${PHRASES.adoptionFailed}: ${adoption.failure})`
+    const failure = adoption.failure === undefined ? '' : ` (the last try failed: ${adoption.failure})`
     return `waits for the data of the service that runs on this host, which "upstart adopt" copies${failure}`
   }
 

@@ -174,11 +174,10 @@ export class Decision {
 
   /** Updates what the rest of the peer reads about the wait. */
   #noteWait(failed: FailedCheck | undefined, situation: LiveSituation, target: LineageVersion, now: number): void {
-    const { group, annex } = this.#owner.host.context
+    const { group, init } = this.#owner.host.context
     this.isWaitTimed = failed?.stage === 'schedule' && failed.inMs !== undefined
     this.awaitsOutage = failed?.name === 'outage' && situation.outage?.kind === 'turn'
-    if (group !== null && annex.publishesWaits === true)
-      this.awaitedMembers = this.#findAwaitedMembers(situation, target, now)
+    if (group !== null && !init.isLean) this.awaitedMembers = this.#findAwaitedMembers(situation, target, now)
   }
 
   #findAwaitedMembers(situation: LiveSituation, target: LineageVersion, now: number): AwaitedMembers {

@@ -39,7 +39,7 @@ export function findJoinedAfter({ state, host }: Owner, first: LineageVersion): 
   })?.version
 }
 
-/** Returns the installed rollback if this member is a witness for every version that it undoes. Earlier releases ignore `joinedAfter`. */
+/** Returns the installed rollback if this member is a witness for every version that it undoes. */
 export function findWitnessed({ state, host }: Owner): number | undefined {
   const { rolledBack, joinedAfter, current, object } = state
   if (rolledBack === undefined || joinedAfter === undefined) return rolledBack

@@ -253,7 +253,7 @@ export class ServerMember {
       }
     }
     if (trial !== undefined) host.outage.setTrial(state.object, undefined)
-    // After a kill, the permit also halts the members that run an earlier release and have no guard.
+    // After a kill, the permit also halts the members whose schedule has no guard.
     return !host.outage.keepsPermit || describeOwnKill(owner) === undefined || this.#findMembersBehind().length === 0
   }
 

@@ -76,12 +76,6 @@ export class HostReports {
     return !this.#membership.isSilent(peer)
   }
 
-  /** Whether a host may remember releases (L46). The annex of upstart-peer 0.6.0 or earlier shows that it does not. */
-  remembers({ peer }: KnownHost): boolean {
-    const annex = this.#view.annexes.get(peer)?.annex
-    return annex === undefined || annex.releases !== undefined
-  }
-
   /** A stored fault counts in place of the host's record. */
   #observe(object: string, { entry, version }: LineageVersion, live = this.list(object)): ObservedHost[] {
     const { context, halts } = this.#sources

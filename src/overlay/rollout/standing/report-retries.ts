@@ -87,8 +87,8 @@ function findLastFailures({ hosted }: PeerContext): AnnexFields['lastFailures'] 
 }
 
 /** Targets are included, because the first record with a fault may arrive before its annex. */
-function countOwnRetries({ annex, hosted, log, statements, self }: PeerContext): AnnexFields['retries'] {
-  if (annex.publishesWaits !== true) return undefined
+function countOwnRetries({ init, hosted, log, statements, self }: PeerContext): AnnexFields['retries'] {
+  if (init.isLean) return undefined
   if (!statements.mayHave('retry')) return NO_RETRIES
   const versions = new Set([...hosted].flatMap(({ state }) => [state.current?.version ?? 0, targetOf(state.phase)]))
   return [...versions].flatMap((version) => {

@@ -85,10 +85,7 @@ export class Standings {
     return { ...common, cause: 'errors', sentence: `most requests fail on ${host}, and have worked on no host` }
   }
 
-  /**
-   * Lists the reachable hosts that keep the run of a release from beginning (L50). A peer of upstart-peer 0.6.0 is left out, because it
-   * would skip the preceding release and wait for that run.
-   */
+  /** Lists the reachable hosts that keep the run of a release from beginning (L50). */
   findLagging(object: string, release: Numbered): LaggingHosts | undefined {
     const service = this.of(object)
     const preceding = findAwaited(service, this.at(object, release))
@@ -100,7 +97,7 @@ export class Standings {
       const runs = record.version || (paceStageOf(record) === 'switching' ? record.target : 0)
       return runs > 0 && lacksCode(service, runs, preceding)
     }
-    const hosts = this.hosts.list(object).filter((one) => this.hosts.isReachable(one) && this.hosts.remembers(one))
+    const hosts = this.hosts.list(object).filter((one) => this.hosts.isReachable(one))
     const peers = hosts.filter(isLagging).map(({ peer }) => peer)
     return peers.length === 0 ? undefined : { preceding: preceding.version, peers: peers.sort() }
   }

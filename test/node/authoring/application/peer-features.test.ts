@@ -35,6 +35,10 @@ describe('the features of the hosts of a release', () => {
     assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), withOffline('0.5.0')), { name: 'PeerTooOld' })
   })
 
+  it('U35: a reachable host whose annex has not arrived has the features of the oldest supported release', () => {
+    checkPeerFeatures(service('stopSignal: SIGINT'), hosts(peer('quiet', '', { release: null })))
+  })
+
   it('U35: the note names only the hosts without a sandbox', () => {
     assert.deepEqual(describeUnconfinedHosts(mixed), [])
     const [note] = describeUnconfinedHosts(hosts(...mixed.peers, peer('open', '0.12.0', { isUnconfined: true })))

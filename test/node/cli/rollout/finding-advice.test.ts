@@ -45,7 +45,7 @@ describe('the advice after a finding', () => {
     const status = haltedStatus(true)
     const [earlier] = status.peers
     const commands = () => adviceFor(status).match(/(?<=upstart accept 2 )[^;]+/g)
-    assert.deepEqual(commands(), ['--wait'])
+    assert.match(adviceFor(status), /upstart retry 2/, 'a result that 0.3.0 has stored has no ids')
     const ranks = ['values', 'failures', 'data', 'data', 'values', 'failures'] as const
     const ranked = ranks.map((rank, at) => ({ id: `${rank}:${at}`, rank }))
     const totals = { open: 6, accepted: 0, notCompared: 0 }

@@ -28,7 +28,7 @@ describe('problems with settings (SPEC J9)', () => {
   })
 
   it('J9: a removed service is not suggested in place of an unknown one', () => {
-    const lone = new LonePeer({ annex: { obeys: ['remove'] } })
+    const lone = new LonePeer({ isLean: false, annex: { obeys: ['remove'] } })
     lone.installed()
     lone.submit('directive', lone.world.makeDirective({ what: 'remove', object: 'Av1' }))
     assert.equal(

@@ -14,7 +14,8 @@ const HALF_HOUR_MS = 30 * 60_000
 const CURRENT = { 'peer-a': '0.10.0', 'peer-b': '0.10.0' }
 
 const initOf = (keepReleases?: number): Partial<PeerInit> => ({
-  annex: { release: '0.10.0', publishesWaits: true, dropsOldCode: true },
+  isLean: false,
+  annex: { release: '0.10.0' },
   limits: { roundMaxMs: HALF_HOUR_MS, ...(keepReleases !== undefined && { keepReleases }) }
 })
 

@@ -13,7 +13,7 @@ const listOthers = ({ peer }: LonePeer): string[] =>
 const listStored = ({ durable }: LonePeer): string[] => [...durable.keys()].filter((key) => key.includes('/record/'))
 
 function meet(peers: readonly string[], init: Partial<PeerInit> = {}): LonePeer {
-  const lone = new LonePeer({ remembersHosts: true, ...init })
+  const lone = new LonePeer({ isLean: false, ...init })
   for (const peer of peers) {
     lone.hear(peer, { addresses: [] })
     lone.passes(MINUTE_MS)
@@ -115,7 +115,7 @@ describe('known hosts', () => {
   })
 
   it('O31: an expired ticket keeps its host listed, and a revoked one does not', () => {
-    const lone = new LonePeer({ remembersHosts: true }, {})
+    const lone = new LonePeer({ isLean: false }, {})
     const ticket = lone.world.admit('till', { expires: lone.now + DAY_MS })
     lone.step({ type: 'message', from: 'till', message: { kind: 'ticket', ticket } })
     lone.hear('till', { ticket }, 'till')

@@ -48,7 +48,7 @@ export class ClusterMember extends LonePeer {
 
   /** Version 1 is installed and ready on all members. */
   constructor({ afterAbort, ...recipe }: Recipe = {}, unit?: string) {
-    super({ group: GROUP, annex: { obeys: ['remove'] } })
+    super({ group: GROUP, isLean: false, annex: { obeys: ['remove'] } })
     this.past = false
     this.state({ what: 'roster', group: GROUP, number: 1, members: ['peer-a', B, C] })
     const uses: Constraint[] = afterAbort === true ? [{ kind: 'recipe', uses: ['afterAbort'] }] : []

@@ -27,7 +27,7 @@ export class Shop extends ServiceHosts {
   /** Version 1 serves well, and then version 2 reaches both hosts, or only its canary. */
   constructor(isRollingOut = false, before = GOOD) {
     super()
-    for (const host of HOSTS) this.network.driver(host).restart({ remembersHosts: true })
+    for (const host of HOSTS) this.network.driver(host).restart({ isLean: false })
     for (const host of HOSTS) this.network.restart(host)
     this.network.join(...HOSTS)
     this.settle()

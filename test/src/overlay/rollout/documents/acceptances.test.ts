@@ -17,7 +17,7 @@ class Fleet extends PeerNetwork {
   }
 
   addUpdated(name: string): void {
-    this.add(name, undefined, { annex: { takesAcceptances: true } })
+    this.add(name, undefined, { isLean: false, annex: { takesAcceptances: true } })
     this.join(name, 'old')
   }
 

@@ -36,9 +36,12 @@ class Fleet extends PeerNetwork {
     this.ship()
   }
 
-  addHost(name: string, dropsDirectives = true): void {
+  addHost(name: string): void {
     const others = this.ids
-    this.add(name, undefined, { annex: { startId: START_ID, obeys: Object.keys(DIRECTIVE_KINDS), dropsDirectives } })
+    this.add(name, undefined, {
+      isLean: false,
+      annex: { startId: START_ID, obeys: Object.keys(DIRECTIVE_KINDS) }
+    })
     for (const other of others) this.join(name, other)
     this.run(SETTLE_MS)
   }

@@ -4,7 +4,7 @@ import { LonePeer, OBJECT } from '../../lone-peer.ts'
 import { PeerNetwork } from '../../peer-network.ts'
 
 const REMOVAL = { what: 'remove', object: OBJECT }
-const UPDATED = { annex: { obeys: ['remove'] } }
+const UPDATED = { isLean: false, annex: { obeys: ['remove'] } }
 
 /** Peers that reach each other only through a peer that ignores directives. All of them run version 1. */
 class Fleet extends PeerNetwork {

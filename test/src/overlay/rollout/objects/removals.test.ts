@@ -9,7 +9,7 @@ import { ClusterMember } from '../cluster-member.ts'
 import { MOMENTS } from '../outages/outage-moments.ts'
 import { order, orderChecked, outcomeOf, request } from '../turn-steps.ts'
 
-const UPDATED = { annex: { obeys: ['remove'] } }
+const UPDATED = { isLean: false, annex: { obeys: ['remove'] } }
 const FREELY: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 const DRAINS = { beforeStop: true, afterAbort: true } as const
 

@@ -29,7 +29,7 @@ class Group {
   mostDown = 0
   #due: { at: number; act(): void }[] = []
 
-  constructor({ hasRoster = true, remembersHosts = false } = {}) {
+  constructor({ hasRoster = true, isLean = true } = {}) {
     const { network } = this
     network.onStep = (name, _, effects) => {
       for (const effect of effects) {
@@ -39,7 +39,7 @@ class Group {
       }
     }
     for (const name of NAMES) {
-      const driver = network.add(name, '1.3.0', { group: 'g', labels: { rack: name }, remembersHosts })
+      const driver = network.add(name, '1.3.0', { group: 'g', labels: { rack: name }, isLean })
       driver.answerNext = () =>
         this.#after(this.durationsMs[driver.commands[0]!.command] ?? 0, () =>
           driver.answer(driver.commands[0]!.command, { ok: true, reason: '', ...(this.overlaps && { overlaps: true }) })
@@ -114,7 +114,7 @@ describe('S59 the facts of a scheduling function', () => {
 
   for (const [source, settings, known] of [
     ['the roster', { hasRoster: true }, { version: 0 }],
-    ['the disk', { hasRoster: false, remembersHosts: true }, { version: 1, labels: { rack: 'b' } }]
+    ['the disk', { hasRoster: false, isLean: false }, { version: 1, labels: { rack: 'b' } }]
   ] as const)
     it(`after a restart, a member that is down is still known from ${source}`, () => {
       const group = new Group(settings)
@@ -129,7 +129,7 @@ describe('S59 the facts of a scheduling function', () => {
   for (const [source, settings, restarts] of [
     ['the view', {}, false],
     ['the roster', {}, true],
-    ['the disk', { remembersHosts: true }, true]
+    ['the disk', { isLean: false }, true]
   ] as const)
     for (const order of [
       { what: 'exclude', group: 'g', peer: 'b', roster: 1 },

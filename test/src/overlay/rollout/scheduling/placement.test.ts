@@ -183,7 +183,7 @@ describe('a service that only some hosts run (SPEC P8)', () => {
       const status = hosts.status(host)
       const { tally, rollouts, headline, forecast } = status
       assert.deepEqual([tally.objects[0]!.peers, rollouts, forecast?.state], [1, [], 'done'])
-      assert.deepEqual([headline?.text, verdictOf(status)], ['version 1 runs on its one host', 'no problem is known'])
+      assert.deepEqual([headline?.text, verdictOf(status)], ['version 1 runs on its one host', 'nothing needs you'])
       assert.match(statusText(status, { verbose: true }), / Shelf +none +- /)
     }
   })
@@ -244,10 +244,9 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
     )
   })
 
-  it('"remove --host" needs an updated host, on which the class does not belong, and another copy', () => {
+  it('"remove --host" needs a host on which the class does not belong, and another copy', () => {
     const status = withStray().status()
     const check = (peer: string, isForced = false) => checkHostRemoval(status, 'Shelf', peer, isForced)
-    assert.throws(() => check('peer-b', true), { message: /0\.9\.0/ })
     for (const one of status.peers) one.obeys = ['remove-from']
     check('peer-b')
     assert.throws(() => check('peer-a'), { code: 'StillNeeded', message: /belongs on/ })

@@ -37,7 +37,7 @@ class RehearsingPeer extends LonePeer {
     const asked: Asked[] = []
     const onStep = (_: unknown, effects: readonly Effect[]) =>
       void asked.push(...effects.filter((one) => one.type === 'rehearsal'))
-    super({ rehearses: true, annex: { takesAcceptances: true } }, undefined, { onStep })
+    super({ rehearses: true, isLean: false, annex: { takesAcceptances: true } }, undefined, { onStep })
     this.asked = asked
     this.installed()
   }

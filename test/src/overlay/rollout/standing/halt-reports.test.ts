@@ -28,7 +28,7 @@ function release(init: Partial<PeerInit> = {}) {
   hosts.ship('Shop')
   const constraints = [guard({ failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true })]
   const entry = hosts.ship('Shop', { when: { kind: 'manual' }, constraints })
-  lone.restart({ remembersHosts: true, ...init })
+  lone.restart({ isLean: false, ...init })
   const authority = lone.world.authorityOf()
   let incarnation = 0
   /** Each call signs as a new incarnation. */
@@ -264,7 +264,7 @@ describe('reports against the version of a class', () => {
   })
 
   it('S58: a version is not cleared because the hosts that lack it have vanished from the view', () => {
-    const lone = new LonePeer({ remembersHosts: true, classes: [] })
+    const lone = new LonePeer({ isLean: false, classes: [] })
     const { show, isCleared } = upgradeClass(lone)
     lone.hear('behind', show({ version: 1 }))
     lone.hear('canary', show())
