@@ -247,7 +247,6 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
   it('"remove --host" needs a host on which the class does not belong, and another copy', () => {
     const status = withStray().status()
     const check = (peer: string, isForced = false) => checkHostRemoval(status, 'Shelf', peer, isForced)
-    for (const one of status.peers) one.obeys = ['remove-from']
     check('peer-b')
     assert.throws(() => check('peer-a'), { code: 'StillNeeded', message: /belongs on/ })
     check('peer-a', true)
@@ -260,7 +259,6 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
     hosts.ship('Shelf', { kind: 'class' })
     hosts.ship('Shelf', placedOn('typo'))
     const status = hosts.status()
-    for (const one of status.peers) one.obeys = ['remove-from']
     assert.throws(() => checkHostRemoval(status, 'Shelf', 'peer-b', false), { code: 'StillNeeded' })
     assert.equal(listMisplaced(hosts).length, 2)
     for (const { fix } of status.fleetProblems!) assert.doesNotMatch(fix, /upstart remove/)
