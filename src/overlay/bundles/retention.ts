@@ -1,5 +1,5 @@
 /**
- * Decides which bundles a peer fetches, keeps and deletes (SPEC B1 to B9). A peer stores the bundles that it needs itself. It
+ * Decides which bundles a peer fetches, keeps and deletes (SPEC B1, B2, B6). A peer stores the bundles that it needs itself. It
  * also stores the bundles for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or return after
  * downtime.
  *

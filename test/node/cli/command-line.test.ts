@@ -167,11 +167,15 @@ describe('upstart', function () {
     await refused('Usage', 'roster', '--group', 'nobody', ...rest)
     const [, second] = fleet.status.peers
     const named = async (change: Partial<PeerStatus>) => {
-      Object.assign(second!, { connected: true, left: false, excluded: false }, change)
+      Object.assign(second!, { connected: true, left: false, excluded: false, gone: false }, change)
       return (await json('roster', '--group', 'g', ...rest)).statement.members.includes(second!.peer)
     }
-    assert.equal(await named({ excluded: true, connected: false }), false, 'the group would wait for it again')
-    assert.equal(await named({ left: true }), false)
+    assert.equal(
+      await named({ excluded: true, connected: false, gone: true }),
+      false,
+      'the group would wait for it again'
+    )
+    assert.equal(await named({ left: true, gone: true }), false)
     assert.equal(await named({ excluded: true }), true, 'it is back')
     assert.equal(await named({ connected: false }), true, 'it may come back')
     second!.connected = true

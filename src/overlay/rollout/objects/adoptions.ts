@@ -1,3 +1,7 @@
+/**
+ * Tracks the classes whose initial state on this peer is the data of an existing service on the host (SPEC Z2, Z3). The
+ * object is installed once `upstart adopt` has copied that data, and stops permanently if the service takes its data back.
+ */
 import { Refusal } from '../../../errors.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'

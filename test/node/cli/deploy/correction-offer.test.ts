@@ -62,15 +62,14 @@ describe('a good release that fails', () => {
   })
 
   it('C61: is followed by a release whose migration does not wait for a host that cannot install it', () => {
-    const advise = (migrates: boolean, missed: boolean, release = '0.10.0'): string => {
+    const advise = (migrates: boolean, missed: boolean): string => {
       const { peers, ...status } = halted({ migrates })
-      const [first, second] = peers.map((one) => ({ ...one, release, traffic: {} }))
+      const [first, second] = peers.map((one) => ({ ...one, traffic: {} }))
       const record = { ...second!.objects['IntSet']!, failed: [{ version: 2, reason: 'no such column' }] }
       const failing = { ...second!, name: 'web-2', missed, objects: { IntSet: record } }
       return formatRemedy(leaveVersion({ ...status, halts: [], health: [], peers: [first!, failing] }, 2, null))
     }
     assert.match(advise(true, false), /^if the code has to change, deploy .*: upstart deploy --migrate-without web-2$/)
-    assert.match(advise(true, false, '0.9.0'), /upstart host update; then .*: upstart deploy --migrate-without web-2$/)
     for (const advice of [advise(false, false), advise(true, true)])
       assert.equal(advice, 'if the code has to change, deploy the next release: upstart deploy')
   })

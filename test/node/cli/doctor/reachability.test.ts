@@ -106,9 +106,9 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
   })
 
   it('J12: peers that left, were excluded, or are reachable by all are not reported', () => {
-    const about = { [ONE]: {}, [TWO]: { missed: true, left: true }, [HUB]: {} }
+    const about = { [ONE]: {}, [TWO]: { missed: true, left: true, gone: true }, [HUB]: {} }
     assert.deepEqual(unreachedMembers([statusOf(ONE, [HUB], about)]), [])
-    const excluded = { ...about, [TWO]: { missed: true, excluded: true } }
+    const excluded = { ...about, [TWO]: { missed: true, excluded: true, gone: true } }
     assert.deepEqual(unreachedMembers([statusOf(ONE, [HUB], excluded)]), [])
     assert.deepEqual(unreachedMembers([statusOf(ONE, [HUB, TWO], { [ONE]: {}, [TWO]: {}, [HUB]: {} })]), [])
   })

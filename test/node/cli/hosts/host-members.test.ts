@@ -59,7 +59,7 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     if (body.what === 'roster') Object.assign(fleet.status.rosters[0]!, { number: body.number, members: body.members })
     if (body.what === 'leave') {
       silent += body.peer.at(-1)
-      fleet.status.peers.find(({ peer }) => peer === body.peer)!.left = true
+      Object.assign(fleet.status.peers.find(({ peer }) => peer === body.peer)!, { left: true, gone: true })
     }
     if (!isCatchingUp) settle()
     return 'accepted'

@@ -105,7 +105,7 @@ describe('a change of the members of a replicated class (SPEC E1)', () => {
   it('P10: an excluded member stays excluded until its roster comes', async () => {
     begin('abcde', 'abcde')
     fleet.status.rosters[0]!.excluded = [idOf('d'), idOf('e')]
-    for (const name of 'de') Object.assign(peerOf(name), { connected: false, excluded: true })
+    for (const name of 'de') Object.assign(peerOf(name), { connected: false, excluded: true, gone: true })
     assert.deepEqual([(await roster()).code, received], [0, ['-e', 'abce', 'abc']])
   })
 

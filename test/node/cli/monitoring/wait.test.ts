@@ -190,7 +190,8 @@ describe('wait', () => {
       let at = 0
       const connection = await fleet.connect()
       const status = async () => {
-        const shown = statuses[Math.min(at, statuses.length - 1)]!
+        const given = statuses[Math.min(at, statuses.length - 1)]!
+        const shown = given.concerns.length > 0 ? given : assessed(given)
         return { ...shown, at: new Date(Date.parse(shown.at) + 10_000 * at++).toISOString() }
       }
       const options = ['--root', join(directory, 'root.json'), '--peer', ADDRESS, '--interval', '1ms']
@@ -229,6 +230,7 @@ describe('wait', () => {
     it('in a pipe, stderr gets a line for each change of a peer, unless the result is JSON or known at once', async () => {
       const done = statusOf([{}, {}], {})
       const migrating = statusOf([{}, {}], { version: 1, target: 2, phase: 'transforming' })
+      migrating.log[1]!.migrates = ['IntSet']
       const statuses = [statusOf([{}, {}], waitsFor('window')), migrating, migrating, done]
       const { error } = await answer(statuses, '2')
       assert.deepEqual(
