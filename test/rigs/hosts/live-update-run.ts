@@ -9,7 +9,7 @@ import { RELEASE } from '../../../node/base/startup/package.ts'
 import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { LedgerWriter } from './ledger-writer.ts'
 import { commandsUnder, type Order } from './site.ts'
-import { eventually, lacks, prints, runsRelease, SshHosts } from './ssh-hosts.ts'
+import { eventually, lacks, prints, runsRelease, SshHosts, withoutWaiting } from './ssh-hosts.ts'
 import { Checks } from './verdict.ts'
 
 const HOSTS = ['shop-1', 'shop-2', 'shop-3']
@@ -51,7 +51,7 @@ export class LiveUpdateRun {
     await this.#underLoad(writer, 'Begin a roll-out', [
       `${earlier} init shop --running`,
       `sed -i -e "1i import { canary, guard, rolling } from 'upstart-peer'" -e "s/Cart: {/& schedule: ${SCHEDULE},/" shop/v2/upgrade.ts`,
-      `${earlier} deploy shop --no-wait`,
+      withoutWaiting(`${earlier} deploy shop`),
       ...eventually(VERSIONS, '[1, 1, 2]')
     ])
     await this.#underLoad(writer, 'Update the hosts', [

@@ -2,12 +2,13 @@
  * `scripts/hosts --on old-fleets`: this release refuses fleets that are too old, and both ways forward work. Each old release sets up
  * two fleets of two hosts with its own command, one for each way.
  */
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { RELEASE } from '../../../node/base/startup/package.ts'
 import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { OLD_RELEASES } from './history-archives.ts'
 import type { Order } from './site.ts'
-import { eventually, failsWith, lacks, prints, runsRelease, SshHosts } from './ssh-hosts.ts'
+import { eventually, failsWith, lacks, prints, runsRelease, SshHosts, withoutWaiting } from './ssh-hosts.ts'
 import { Checks } from './verdict.ts'
 
 const CURRENT = RELEASE.split('+')[0]!
@@ -38,6 +39,7 @@ export class OldFleetRun {
   readonly #directory: string
   readonly #order: Order
   readonly #hosts: SshHosts
+  readonly #say: (line: string) => void
   readonly #checks: Checks
   readonly #archive: string
   readonly #update: string
@@ -45,6 +47,7 @@ export class OldFleetRun {
   constructor(directory: string, order: Order, say: (line: string) => void) {
     this.#directory = directory
     this.#order = order
+    this.#say = say
     this.#checks = new Checks(say)
     const names = FLEETS.flatMap(({ hosts }) => hosts)
     this.#hosts = new SshHosts(directory, names, order.image, say)
@@ -55,20 +58,24 @@ export class OldFleetRun {
   /** @returns whether every check passed */
   async run(): Promise<boolean> {
     await this.#hosts.boot()
-    for (const fleet of FLEETS) {
-      const way = fleet.way === 'step' ? `through ${OLDEST_SUPPORTED.release}` : 'with a full stop'
-      const title = `A fleet of ${fleet.release} is refused, and updated ${way}`
-      const script = [...this.#setUp(fleet), ...(fleet.way === 'step' ? this.#step(fleet) : this.#stop(fleet))]
-      const failure = await this.#hosts.type(title, [...script, ...this.#checkUpdated(fleet)]).catch(String)
-      this.#checks.note(failure === undefined, title)
-      if (failure !== undefined) continue
-      for (const machine of this.#hosts.machines) if (fleet.hosts.includes(machine.name)) await machine.powerOff()
-    }
+    await Promise.all(FLEETS.map((fleet) => this.#runFleet(fleet)))
     return this.#checks.conclude(this.#order)
   }
 
   logs(): Promise<string> {
     return this.#hosts.logs()
+  }
+
+  /** The fleets run concurrently, so the output of each one is printed when it has finished. */
+  async #runFleet(fleet: OldFleet): Promise<void> {
+    const way = fleet.way === 'step' ? `through ${OLDEST_SUPPORTED.release}` : 'with a full stop'
+    const title = `A fleet of ${fleet.release} is refused, and updated ${way}`
+    const log = join(this.#directory, `${fleet.hosts[0]}.log`)
+    const update = fleet.way === 'step' ? this.#step(fleet) : this.#stop(fleet)
+    const script = [`exec >${log} 2>&1`, ...this.#setUp(fleet), ...update, ...this.#checkUpdated(fleet)]
+    const failure = await this.#hosts.type(title, script).catch(String)
+    this.#say(await readFile(log, 'utf8'))
+    this.#checks.note(failure === undefined, title)
   }
 
   /** The class is not replicated, so each host gets a value of its own. */
@@ -89,7 +96,7 @@ export class OldFleetRun {
   #step({ release, hosts: [first, second] }: OldFleet): string[] {
     const earlier = join(this.#directory, OLDEST_SUPPORTED.release)
     const update = `${earlier}/bin/upstart host update --archive ${earlier}/upstart-peer.tar.gz`
-    const both = `${first} and ${second} run upstart-peer ${release}`
+    const both = `${first}, ${second} run upstart-peer ${release}`
     return [
       ...isRefused(this.#update, both),
       ...[first, second].map((host) => `ssh root@${host} test ! -e /opt/upstart-peer/previous`),
@@ -112,13 +119,13 @@ export class OldFleetRun {
     const onFirst = `ssh root@${first}`
     return [
       '# The other commands keep working.',
-      `${old} deploy shop --no-wait`,
+      withoutWaiting(`${old} deploy shop`),
       ...['status', 'history', 'pause', 'resume', 'hasten 2', 'wait 2', 'undo', 'renew'].map((one) => `upstart ${one}`),
       '# An operator updates one host by hand.',
       `scp ${this.#archive} root@${first}:`,
       `${onFirst} 'sh /opt/upstart-peer/install upstart-peer.tar.gz && systemctl restart upstart-peer'`,
       ...eventually(`${onFirst} upstart status --json`, LIMIT),
-      prints(`${onFirst} upstart status`, 'upstart host update --full-stop'),
+      prints(`${onFirst} upstart status`, 'update --full-stop'),
       prints(`${onFirst} journalctl --unit upstart-peer --output cat --grep works.only`, LIMIT),
       lacks(`ssh root@${second} journalctl --unit upstart-peer --output cat`, 'another fleet'),
       ...isRefused(this.#update, `${second} runs upstart-peer ${release}`),
@@ -133,7 +140,7 @@ export class OldFleetRun {
       ...hosts.map((host) => runsRelease(host, CURRENT)),
       lacks('upstart status --json', LIMIT),
       ...(way === 'step' ? [] : ['upstart init shop --running']),
-      'upstart deploy shop --no-wait',
+      withoutWaiting('upstart deploy shop'),
       `upstart hasten ${next}`,
       `upstart wait ${next}`,
       ...hosts.map((host) =>

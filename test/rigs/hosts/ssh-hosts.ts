@@ -31,6 +31,9 @@ export const eventually = (command: string, text: string): string[] => [
   prints(command, text)
 ]
 
+/** Runs a `deploy` without waiting for the roll-out. Exit code 6 says that the time is over. */
+export const withoutWaiting = (command: string): string => `${command} --for 1s || test $? = 6`
+
 /** Asks the running peer, because the installed release may be another one. */
 export const runsRelease = (host: string, release: string): string =>
   prints(
