@@ -12,13 +12,14 @@ import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Authority } from '../../../../src/overlay/protocol/events.ts'
 import type { Message } from '../../../../src/overlay/protocol/messages.ts'
 import { isTooOld, refuseOldHosts } from '../../../../src/supported-releases.ts'
+import { hostAndPort } from '../../network/dial-failure.ts'
 import type { Network, NetworkHandlers } from '../../network/network.ts'
 import { Inbound } from '../../network/peer-session.ts'
 import type { Wire } from '../../network/wire.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
 
 export interface OldPeersInit {
-  core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf' | 'lastAnnexOf' | 'roots' | 'admission'>
+  core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf' | 'lastAnnexOf' | 'roots' | 'admission' | 'membership'>
   network: Pick<Network, 'send' | 'disconnect'>
   openRecord: Authority['openRecord']
   log: Logger
@@ -140,9 +141,15 @@ export class OldPeers {
 
   /** The last annex only adds to the words. It is never the reason for a refusal. */
   #factsOf(peer: string): { name: string; release: string | undefined } {
-    const { name = shortPeer(peer), release: last } = this.#init.core.lastAnnexOf(peer)
+    const { name = this.#describeNameless(peer), release: last } = this.#init.core.lastAnnexOf(peer)
     const release = this.#refused.get(peer)!.release ?? last
     return { name, release: isTooOld(release) ? release : undefined }
+  }
+
+  /** A retired protocol does not tell the peer's name, so its address has to identify the host. */
+  #describeNameless(peer: string): string {
+    const [address] = this.#init.core.membership.book.addresses(peer)
+    return address === undefined ? shortPeer(peer) : `${shortPeer(peer)} at ${hostAndPort(address)}`
   }
 
   #refusalOf(peer: string): Refusal | undefined {

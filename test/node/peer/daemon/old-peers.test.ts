@@ -27,7 +27,7 @@ describe('peers that are too old (SPEC J3)', () => {
   /** What the core has been told. */
   let heard: string[]
   /** What the view says about the other peer. */
-  let known: { incarnation: number; release: string }
+  let known: { incarnation: number; release: string; isNameless?: true }
   const trust = {
     isPrivate: false,
     openTicket: (text: string) => {
@@ -43,12 +43,13 @@ describe('peers that are too old (SPEC J3)', () => {
     known = { incarnation: 1, release: '0.10.0+6dd32237' }
     trust.isPrivate = false
     network = await createMemoryNetwork({ hub, fleet: FLEET, peer: 'memoryOwn' })
-    const annexOf = () => ({ name: 'web-2', release: known.release })
+    const annexOf = () => (known.isNameless ? {} : { name: 'web-2', release: known.release })
     const core = {
       neighbours: { all: () => (heard.at(-1) === 'neighbour' ? [OTHER] : []) },
       view: { get: () => known },
       annexOf,
       lastAnnexOf: annexOf,
+      membership: { book: { addresses: () => ['/dns4/web-2/tcp/4001'] } },
       roots: { trust },
       admission: { isGood: () => true }
     }
@@ -108,10 +109,13 @@ describe('peers that are too old (SPEC J3)', () => {
   }
 
   it('a peer that speaks only a retired protocol is too old, and not of another fleet', async () => {
-    known.release = '0.11.0'
+    known.isNameless = true
     const { old } = await openRetired()
     await until('it is reported', () => reported().length === 1)
-    await assert.rejects(network.connect(OTHER, old.addresses()), { name: 'PeerTooOld', message: /before 0\.7\.0/ })
+    await assert.rejects(network.connect(OTHER, old.addresses()), {
+      name: 'PeerTooOld',
+      message: / at web-2 port 4001 runs .* before 0\.7\.0/
+    })
     await old.close()
     await until('the problem ends', () => reported().length === 0)
     assert.deepEqual(heard, [])
