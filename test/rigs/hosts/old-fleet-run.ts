@@ -104,13 +104,17 @@ export class OldFleetRun {
       `${update} ${first}`,
       ...isRefused(`${this.#update} ${first}`, `${second} runs upstart-peer ${release}`),
       ...isRefused('upstart deploy shop', `${second} runs upstart-peer ${release}`),
+      'upstart pack shop/v2 --no-check --parent shop/v1.upgrade --sign .upstart/release -o next.upgrade',
+      ...isRefused('upstart inject next.upgrade', `${second} runs upstart-peer ${release}`),
       '# The updated peer still has the record of the stopped one, which is no reason to refuse.',
       `ssh root@${second} systemctl stop upstart-peer`,
       prints('upstart status --json', `"release":"${release}`),
-      'upstart deploy shop --dry-run',
+      'upstart inject next.upgrade --no-wait',
       `ssh root@${second} systemctl start upstart-peer`,
       update,
-      this.#update
+      this.#update,
+      'upstart hasten 2',
+      'upstart wait 2'
     ]
   }
 
@@ -130,19 +134,15 @@ export class OldFleetRun {
       lacks(`ssh root@${second} journalctl --unit upstart-peer --output cat`, 'another fleet'),
       ...isRefused(this.#update, `${second} runs upstart-peer ${release}`),
       `${this.#update} --full-stop`,
-      prints(`${this.#update} --full-stop`, `${second} already runs`)
+      prints(`${this.#update} --full-stop`, `${second} already runs`),
+      prints(this.#update, `${second} already runs`)
     ]
   }
 
-  #checkUpdated({ way, hosts }: OldFleet): string[] {
-    const next = way === 'step' ? 2 : 4
+  #checkUpdated({ hosts }: OldFleet): string[] {
     return [
       ...hosts.map((host) => runsRelease(host, CURRENT)),
       lacks('upstart status --json', LIMIT),
-      ...(way === 'step' ? [] : ['upstart init shop --running']),
-      withoutWaiting('upstart deploy shop'),
-      `upstart hasten ${next}`,
-      `upstart wait ${next}`,
       ...hosts.map((host) =>
         prints(`curl -fsS --data '["ann"]' http://${host}:8080/call/Cart/get`, `apples of ${host}`)
       )
