@@ -66,7 +66,11 @@ export class LiveUpdateRun {
       `ssh root@shop-2 'cd /opt/upstart-peer && ${back}'`,
       runsRelease('shop-2', OLDEST_SUPPORTED.release)
     ])
-    await this.#underLoad(writer, 'Roll back in the mixed fleet', ['upstart undo', prints(VERSIONS, '[3, 3, 3]')])
+    await this.#underLoad(writer, 'Roll back in the mixed fleet', [
+      'upstart undo',
+      'upstart wait 3',
+      prints(VERSIONS, '[3, 3, 3]')
+    ])
     await this.#underLoad(writer, 'Update that host again', [update, runsRelease('shop-2', CURRENT)])
     const { acknowledged, lost } = await writer.finish()
     this.#checks.note(lost.length === 0, `${lost.length} of ${acknowledged} acknowledged writes were lost`)
