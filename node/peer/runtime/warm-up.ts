@@ -58,7 +58,7 @@ async function runCalls(runtime: ObjectRuntime): Promise<void> {
     handlers: callHandlers(() => runtime)
   })
   const call = (method: string) =>
-    daemon.request('call', 1, method, 'a', false, 1e6, null, false, null, true, 'a', Encoded.of(['x']))
+    daemon.request('call', 1, method, 'a', false, 1e6, null, false, null, true, 'a', false, Encoded.of(['x']))
   await call('change')
   for (let done = 0; done < CALLS; done += AT_ONCE)
     await Promise.all(Array.from({ length: AT_ONCE }, () => call('look')))
