@@ -71,10 +71,11 @@ const hasDirective = ({ durable }: ObservedMachine): boolean =>
 
 /**
  * A release from a service file converts the data of any earlier release, and a rollback that of the versions from which it has a
- * way (L26). Neither can stand in for a hand-written migration or for `revert`.
+ * way (L26). Neither can stand in for a hand-written migration.
  */
 function maySkip(skipped: Entry, held: Entry | undefined, target: Entry | undefined): boolean {
-  const isPlain = (upgrade: ClassUpgrade): boolean => ['install', 'restore'].includes(decodeVersion(upgrade).migration)
+  const isPlain = (upgrade: ClassUpgrade): boolean =>
+    ['install', 'restore', 'revert'].includes(decodeVersion(upgrade).migration)
   const converts = (upgrade: ClassUpgrade): boolean => {
     const { kind, repeats } = decodeVersion(upgrade)
     if (kind !== 'rollback') return kind === 'release'

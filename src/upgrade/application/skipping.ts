@@ -43,12 +43,13 @@ function wayTo(schema: Schema, lineage: string, target: LineageVersion, from: st
   return isTakenBack ? { transform: target.upgrade.transform } : undefined
 }
 
-/** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
+/**
+ * Whether a later release can take the place of the step to a version. It runs the same migrations, and it must not be preceded by a
+ * `revert`, which drops rows that the release may keep.
+ */
 function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
-  const { upgrade } = target
-  if (!decodeVersion(upgrade).installsCode) return false
-  const way = wayTo(schema, lineage, target, from)
-  return way !== undefined && decodeMigration(upgrade.to, way.transform) !== 'revert'
+  const { installsCode, runsRevert } = decodeVersion(target.upgrade)
+  return runsRevert || (installsCode && wayTo(schema, lineage, target, from) !== undefined)
 }
 
 /** A rollback that has a way from an earlier version makes the releases in between needless. Removes those from the end of `hops`. */
@@ -63,17 +64,13 @@ function dropBypassed(hops: Hop[], held: HeldVersion, hasWay: (from: string) => 
  * Returns the versions that a peer installs, in order, to get from `held` to the newest version that is not replaced.
  * @param last the highest version to consider
  * @param mustStop whether the peer has a reason of its own not to skip a version
- * @param hasFailed whether the peer has failed to install a version
- * @param isAborted whether an abort stops a version
  */
 export function listStops(
   schema: Schema,
   lineage: string,
   held: HeldVersion,
   last = Number.POSITIVE_INFINITY,
-  mustStop: (one: LineageVersion) => boolean = () => false,
-  hasFailed: (one: LineageVersion) => boolean = () => false,
-  isAborted: (one: LineageVersion) => boolean = () => false
+  mustStop: (one: LineageVersion) => boolean = () => false
 ): LineageVersion[] {
   const hops: Hop[] = []
   // The peers keep the code of the releases that an appended rollback undoes and restores, but not that of each release in between.
@@ -86,12 +83,7 @@ export function listStops(
     if (decodeVersion(target.upgrade).kind === 'rollback')
       dropBypassed(hops, held, (from) => mayLeadTo(target, from) && wayTo(schema, lineage, target, from) !== undefined)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
-    // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
-    const previous = hops.at(-1)?.target
-    const cannotRevert = (): boolean => (previous ? isAborted(previous) : hasFailed(target) || isAborted(target))
-    const mayPass =
-      (decodeVersion(target.upgrade).runsRevert && cannotRevert()) || isSkippable(schema, lineage, target, from)
-    hops.push({ target, isSkippable: mayPass && !mustStop(target) })
+    hops.push({ target, isSkippable: isSkippable(schema, lineage, target, from) && !mustStop(target) })
   }
   const stops: LineageVersion[] = []
   /** Whether a release follows, and the peer may skip everything before that release. */
@@ -108,10 +100,14 @@ export function listStops(
 export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
   const way = wayTo(schema, lineage, target, held.entry)
   if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
-  // Only the peer knows what has failed or has been aborted.
-  const mayBe = (): boolean => true
-  const [first, ...others] = listStops(schema, lineage, held, target.version, undefined, mayBe, mayBe)
+  const [first, ...others] = listStops(schema, lineage, held, target.version)
   return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
+}
+
+/** Whether the step from `held` to `target` runs the `revert` command of a rollback. */
+export function wouldRevert(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): boolean {
+  const way = wayTo(schema, lineage, target, held.entry)
+  return way !== undefined && decodeMigration(target.upgrade.to, way.transform) === 'revert'
 }
 
 /**

@@ -15,6 +15,8 @@ export interface ChoosingHost {
   readonly held: number
   /** Returns the first version that a running host installs on its way to a goal, which is by default the newest open version. */
   stepTo(goal?: number): number | undefined
+  /** Whether a running host would run `revert` to install a rollback. @default false */
+  wouldRevert?(version: number): boolean
   /** Whether an abort stops the version, or its installation has failed here. */
   isBarred(version: number): boolean
   isPermitted(version: number): boolean
@@ -144,6 +146,8 @@ function findStepToCurrent(service: ServiceEvidence, host: ChoosingHost, next: n
   if (current <= host.held || current >= next) return undefined
   const step = isOpen(host, current) ? host.stepTo(current) : undefined
   if (step === undefined || !isOpen(host, step)) return undefined
+  // `revert` drops rows that the next release may keep, so the host waits for that release until it has proved faulty.
+  if (host.wouldRevert?.(step) === true && !isFaulty(service, next)) return undefined
   return isFaulty(service, step) ? undefined : step
 }
 

@@ -562,12 +562,11 @@ function readPresence(
 
 function findSkips(peer: PeerQueries, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
   const { schema } = peer.log
-  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, failed, target }]) => {
+  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, target }]) => {
     const held = schema.at(object, version)?.entry.hash
     if (held?.startsWith(entry) !== true || highest > version) return []
     const subject = { peer: record.peer, labels: record.labels }
-    const hasFailed = (one: { version: number }): boolean => failed.some((failure) => failure.version === one.version)
-    const stops = listNextStops(peer, object, { version, entry: held }, subject, peer.timeAt(peer.now), hasFailed)
+    const stops = listNextStops(peer, object, { version, entry: held }, subject, peer.timeAt(peer.now))
     const passed = schema
       .versions(object)
       .filter((one) => one.version > version && one.version < (stops.at(-1)?.version ?? 0))

@@ -14,7 +14,7 @@ import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
+import { type HeldVersion, listStops, wouldRevert } from '../../../upgrade/application/skipping.ts'
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
@@ -170,12 +170,12 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
   const { object, current } = state
   const at = (version: number): LineageVersion => log.schema.at(object, version)!
   const bundleOf = (version: number): string => at(version).entry.manifest.bundle.sha256
-  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
   return {
     held: current?.version ?? 0,
     stepTo: (goal) =>
-      listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), hasFailed, goal)[0]
+      listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), goal)[0]
         ?.version,
+    wouldRevert: (version) => wouldRevert(log.schema, object, at(version), current!),
     isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
     isPermitted: (version) => findUnmetNeed(at(version), context) === undefined,
     isForOtherHosts: (version) => isForOtherHosts(at(version), object, knowledge),
@@ -306,7 +306,6 @@ export function listNextStops(
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,
   time: number,
-  hasFailed: (one: LineageVersion) => boolean,
   goal?: number
 ): LineageVersion[] {
   const { log, statements, standings } = knowledge
@@ -325,7 +324,7 @@ export function listNextStops(
     held.version > (decodeVersion(upgrade).restoreTo ?? held.version) && !statements.approved(entry.hash)
   const mustStop = (one: LineageVersion): boolean =>
     ((isPaused(one) && !standings.at(object, one).isTakenBack) || awaitsRestore(one)) && isOpen(one)
-  return listStops(log.schema, object, held, last ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
+  return listStops(log.schema, object, held, last ?? 0, mustStop)
 }
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Generator } from '../../../../src/prng.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
-import { findWay, listSkippedByAll, listStops, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
+import { findWay, listSkippedByAll, listStops, locateHeld, wouldRevert } from '../../../../src/upgrade/application/skipping.ts'
 import { type ClassUpgrade, type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
@@ -111,9 +111,13 @@ describe('the releases that a peer skips (SPEC L26)', () => {
     assert.deepEqual(stopsOf(schema, 1), [3, 4, 6])
   })
 
-  it('L26: `revert` runs only on a peer that has installed the undone release', () => {
+  it('L26: `revert` runs only on a peer that has installed the undone release, and only until a release follows', () => {
+    const undone = schemaOf(['release', 'release', 'revert'])
+    const reverts = (held: number): boolean => wouldRevert(undone, CLASS, undone.at(CLASS, 4)!, heldAt(held))
+    assert.deepEqual([stopsOf(undone, 3), reverts(3), reverts(2)], [[4], true, false])
     const schema = schemaOf(['release', 'release', 'revert', 'release'])
-    assert.deepEqual([stopsOf(schema, 1), stopsOf(schema, 2), stopsOf(schema, 3)], [[5], [5], [4, 5]])
+    assert.deepEqual([stopsOf(schema, 1), stopsOf(schema, 2), stopsOf(schema, 3)], [[5], [5], [5]])
+    assert.deepEqual(findWay(schema, CLASS, schema.at(CLASS, 5)!, heldAt(3)), { transform: TRANSFORMS.release })
   })
 
   it('L26: a late peer reaches a rollback through the release that it restores', () => {
@@ -133,7 +137,8 @@ describe('the releases that a peer skips (SPEC L26)', () => {
         assert.equal(versions.at(-1), kinds.length + 1, about)
         for (let version = start + 1; version <= kinds.length + 1; version++)
           if (kindOf(version) === 'written') assert.ok(versions.includes(version), about)
-        if (kindOf(start + 1) === 'revert') assert.equal(versions[0], start + 1, about)
+        for (const version of versions.filter((one) => kindOf(one) === 'revert'))
+          assert.ok(kindOf(version + 1) !== 'release' || versions.includes(version + 3), about)
         for (const [at, stop] of stops.entries()) {
           const from = versions[at - 1] ?? start
           const way = findWay(schema, CLASS, stop, heldAt(from))
@@ -145,15 +150,6 @@ describe('the releases that a peer skips (SPEC L26)', () => {
         }
       }
     }
-  })
-
-  it('L26: a rollback whose "revert" has failed on the peer is skipped once a release follows', () => {
-    const stopsAfterFailure = (schema: Schema): number[] =>
-      listStops(schema, CLASS, heldAt(2), undefined, undefined, (one) => one.version === 3).map((one) => one.version)
-    const followed = schemaOf(['release', 'revert', 'release'])
-    assert.deepEqual([stopsOf(followed, 2), stopsAfterFailure(followed)], [[3, 4], [4]])
-    assert.ok(findWay(followed, CLASS, followed.at(CLASS, 4)!, heldAt(2)))
-    assert.deepEqual(stopsAfterFailure(schemaOf(['release', 'revert'])), [3])
   })
 
   it('B2: all releases but the newest two lose their keepers', () => {
