@@ -78,6 +78,13 @@ export function commandToLift(pause: Pause & { readonly hash: string }): RemedyC
 
 export const endOfPause = (pause: Parameters<typeof commandToLift>[0]): string => formatCommand(commandToLift(pause))
 
+/** Every signed document has an expiry time. This one stands for a pause without an end, and peers of all releases obey it. */
+export const NO_END = '9999-01-01T00:00:00Z'
+
+/** @param expires the expiry time of a pause in ISO 8601 */
+export const describePauseEnd = (expires: string, format = (time: string) => time.replace(/\.\d+Z$/, 'Z')): string =>
+  `until ${Date.parse(expires) >= Date.parse(NO_END) ? 'it is lifted' : format(expires)}`
+
 /** Describes the peers and classes that a pause applies to. The result is empty if it applies to all of them. */
 export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>['of']): string {
   const labels = Object.entries(of?.labels ?? {}).map(([label, value]) => `${label}=${value}`)

@@ -4,7 +4,7 @@ import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describePauseScope } from '../../../src/statements/describe.ts'
+import { describePauseEnd, describePauseScope } from '../../../src/statements/describe.ts'
 import { wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { NO_NAMES, signersText } from '../../peer/keys/key-names.ts'
 import { isBeyondLoopback } from '../../peer/network/address-strings.ts'
@@ -33,7 +33,7 @@ export function pausedText(
   const what = target === null ? 'every upgrade' : named
   const why = note === '' ? '' : ` (${note})`
   const by = `${keys.length === 0 ? '' : `, by ${signersText(keys, names)}`}, holding ${holds} here`
-  return `paused: ${what}${describePauseScope(scope)} until ${expires.replace(/\.\d+Z$/, 'Z')}${why}${by}`
+  return `paused: ${what}${describePauseScope(scope)} ${describePauseEnd(expires)}${why}${by}`
 }
 
 /** The first root is not mentioned. A root that expires soon is among the problems. */

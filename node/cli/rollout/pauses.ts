@@ -6,7 +6,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
-import { describePauseScope, isHold, noteOfHold } from '../../../src/statements/describe.ts'
+import { describePauseEnd, describePauseScope, isHold, noteOfHold } from '../../../src/statements/describe.ts'
 import { oneLine } from '../../base/os/text-layout.ts'
 import { NO_NAMES, signersText } from '../../peer/keys/key-names.ts'
 import type { PauseStatus, PeerStatus } from '../../peer/status/report/status.ts'
@@ -180,7 +180,7 @@ async function checkPause(
   const enough = same.find((one) => Date.parse(one.expires) >= endsMs - SAME_END * (endsMs - now))
   if (enough !== undefined) {
     const remedy = liftEach([enough], known)
-    const until = `until ${enough.expires.replace(/\.\d+Z$/, 'Z')}`
+    const until = describePauseEnd(enough.expires)
     const text = `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; ${formatRemedy(remedy)}`
     return { settled: { json: { what: 'pause', hash: enough.hash, statement, already: true, remedy }, text } }
   }
@@ -212,9 +212,9 @@ const FORCE = ['--force', 'sign the pause even if no known peer has the label or
 export const pauseCommand = defineStatement<PauseOptions>({
   name: 'pause',
   formerFlags: { '--node': '--host', '--class': '--service' },
-  duration: '7d',
+  isPause: true,
   summary: 'stop peers from starting upgrades',
-  description: 'keep peers from starting an upgrade until the pause is lifted or expires',
+  description: 'keep peers from starting an upgrade until the pause is lifted',
   examples: {
     'pause --sign operator --note "sale until Monday"': 'pause all upgrades on all peers',
     'pause 2 --label region=eu --expires 2h --sign operator': 'pause version 2 in one region for two hours'
@@ -263,7 +263,7 @@ export const resumeCommand = defineStatement<PauseOptions>({
 
 export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
   name: 'hold',
-  duration: '366d',
+  isPause: true,
   summary: 'pause upgrades on one peer, or on all peers with a label',
   description: 'keep one peer, or all peers with a label, from starting upgrades until "upstart unhold"',
   examples: {

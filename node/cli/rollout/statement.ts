@@ -12,7 +12,7 @@ import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
+import { describeDirective, describeStatement, NO_END } from '../../../src/statements/describe.ts'
 import { directiveBodySchema, statementBodySchema } from '../../../src/statements/statement.ts'
 import {
   COMMAND_PARSERS,
@@ -99,12 +99,12 @@ const STATEMENT = 'Statement:'
 interface StatementDefinition<Options> extends Omit<CommandDefinition<Options>, 'answer'> {
   /** The output fields in addition to `STATEMENT_ANSWER`. */
   answer?: CommandDefinition['answer']
-  /** The default duration of a pause or a hold. Other statements stay in effect even after their expiry time (SPEC T7). */
-  duration?: string
+  /** Whether it is a pause or a hold. Other statements stay in effect even after their expiry time (SPEC T7). @default false */
+  isPause?: boolean
 }
 
-const expiresOption = (duration: string | undefined): Option =>
-  duration === undefined
+const expiresOption = (isPause = false): Option =>
+  !isPause
     ? new Option(
         '--expires <time>',
         'expiry time recorded in the signed metadata; the statement remains in effect even after this time'
@@ -114,7 +114,7 @@ const expiresOption = (duration: string | undefined): Option =>
     : new Option(
         '--expires <time>',
         'when the pause ends: a duration like 2h, or a time like 2030-01-31T12:00:00Z'
-      ).default(duration)
+      ).default(NO_END, 'never')
 
 /** Declares a command that signs a statement, with the options and output fields that all such commands have. */
 export function defineStatement<Options extends StatementOptions>(definition: StatementDefinition<Options>) {
@@ -126,7 +126,7 @@ export function defineStatement<Options extends StatementOptions>(definition: St
           .default(STATEMENT_DEFAULTS.note, 'none')
           .helpGroup(STATEMENT)
       )
-      .addOption(expiresOption(definition.duration))
+      .addOption(expiresOption(definition.isPause))
   return defineCommand({
     role: 'operator',
     ...definition,

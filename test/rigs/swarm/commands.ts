@@ -19,6 +19,7 @@ import { attempt, Refusal } from '../../../src/errors.ts'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
+import { NO_END } from '../../../src/statements/describe.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
@@ -27,7 +28,6 @@ import { FINDING_IDS, type SimulatedDaemon } from './daemon.ts'
 import type { Site } from './site.ts'
 
 const GROUP = groupName(0)
-const PAUSE_MS = 7 * 24 * 3_600_000
 /** How often `restart` reads the status, and how long it runs at most. */
 const POLL_MS = 4000
 const RESTART_MS = 600_000
@@ -92,9 +92,9 @@ export class Commands {
       case 'restart':
         return this.#beginRestart(status, flags)
       case 'pause':
-        return this.#sign({ what: 'pause', target: null }, PAUSE_MS)
+        return this.#sign({ what: 'pause', target: null })
       case 'hold':
-        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } }, PAUSE_MS)
+        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } })
       case 'resume':
         for (const { hash } of status.pauses)
           if (hash.startsWith(argument ?? '')) this.#sign({ what: 'resume', lifts: hash })
@@ -297,8 +297,7 @@ export class Commands {
           note: '',
           order: { object: OBJECT, sequence, run, isReload: false, isLast: true }
         })
-      if (!order.isForced)
-        this.#sign({ what: 'retry', target: encodeRestartOrder(OBJECT, order), peer: order.peer }, RESTART_MS)
+      if (!order.isForced) this.#sign({ what: 'retry', target: encodeRestartOrder(OBJECT, order), peer: order.peer })
     }
     if (end === undefined && now < untilMs) return
     journal.note(`restart ends: ${end?.outcome ?? 'time is over'} ${end?.reason ?? ''}`)
@@ -322,10 +321,10 @@ export class Commands {
     this.contacted?.step({ type: 'inject', request: -1, topic: 'acceptance', bytes })
   }
 
-  #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
-    const { world, scenario, kernel } = this.#site.fleet
+  #sign(said: Said): void {
+    const { world } = this.#site.fleet
     const body = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '', ...said } as const
-    const { bytes } = world.makeStatement(body, scenario.startsAtMs + Math.floor(kernel.now) + lastsMs)
+    const { bytes } = world.makeStatement(body, Date.parse(NO_END))
     this.contacted?.step({ type: 'inject', request: -1, topic: 'statement', bytes })
   }
 }

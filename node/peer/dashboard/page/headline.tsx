@@ -2,7 +2,7 @@
 
 import { meaningOf } from '../../../../src/overlay/protocol/alarms.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
-import { describePauseScope } from '../../../../src/statements/describe.ts'
+import { describePauseEnd, describePauseScope } from '../../../../src/statements/describe.ts'
 import { describeOutage, describeSparedHosts } from '../../status/health/client-experience.ts'
 import { findUnlisted, verdictOf } from '../../status/health/headline.ts'
 import { remedyForPause } from '../../status/remedies/remedies.ts'
@@ -155,8 +155,8 @@ export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
               ? 'Every upgrade'
               : `Version ${log.find((one) => one.hash === target)?.version ?? shortHash(target)}`}
             {describePauseScope(of ?? undefined)}
-            {note !== '' && `, ${note}`}; until {new Date(expires).toLocaleString()}, signed by key{' '}
-            {keys.map(shortHash).join(' and ')}, holds {peers(holds)}
+            {note !== '' && `, ${note}`}; {describePauseEnd(expires, (time) => new Date(time).toLocaleString())}, signed
+            by key {keys.map(shortHash).join(' and ')}, holds {peers(holds)}
             <Fix remedy={remedyForPause({ hash, of, note })} />
           </li>
         ))}

@@ -173,8 +173,7 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
   return {
     held: current?.version ?? 0,
     stepTo: (goal) =>
-      listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), goal)[0]
-        ?.version,
+      listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), goal)[0]?.version,
     wouldRevert: (version) => wouldRevert(log.schema, object, at(version), current!),
     isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
     isPermitted: (version) => findUnmetNeed(at(version), context) === undefined,

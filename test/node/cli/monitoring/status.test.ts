@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '../../../../node/cli/command-line.ts'
@@ -549,11 +549,11 @@ describe('status and explain', () => {
     const [pause] = fleet.status.pauses
     const inAWeek = new Date(Date.parse(fleet.status.at) + 7 * 24 * 3_600_000 - 60_000).toISOString()
     fleet.status.pauses = [{ ...pause!, keys: [keyid], expires: inAWeek }]
-    const again = await signed('pause')
+    const again = await signed('pause', '--expires', '7d')
     assert.deepEqual([again.already, again.hash, fleet.injected.length], [true, pause!.hash, 0])
-    const { out } = await upstart('pause', '--sign', join(directory, 'key'))
+    const { out } = await upstart('pause', '--expires', '7d', '--sign', join(directory, 'key'))
     assert.match(out, /^already paused until \S+; lift the pause .*: upstart resume b{16}/)
-    const longer = await signed('pause', '--expires', '30d')
+    const longer = await signed('pause')
     assert.equal(longer.already, undefined)
     assert.match(longer.notes.join(), /: upstart resume b{16}/)
     assert.equal((await signed('pause', '1')).already, undefined, 'another upgrade')
@@ -565,6 +565,21 @@ describe('status and explain', () => {
     fleet.status.pauses[0]!.of = null
     fleet.status.pauses[0]!.keys = ['c'.repeat(64)]
     assert.equal((await signed('pause')).already, undefined, 'another person')
+  })
+
+  it('a pause and a hold last until they are lifted, unless they are given an end', async () => {
+    const file = join(directory, 'endless.json')
+    const endOf = async (...args: string[]): Promise<string> => {
+      await signed(...args, '--out', file)
+      return JSON.parse(await readFile(file, 'utf8')).signed.expires
+    }
+    const ends = [await endOf('pause'), await endOf('hold', SECOND), await endOf('pause', '--expires', '2h')]
+    assert.deepEqual(
+      ends.map((end) => end.slice(0, 4)),
+      ['9999', '9999', '2030']
+    )
+    fleet.status.pauses[0]!.expires = ends[0]!
+    assert.match((await upstart('status')).out, /paused: every upgrade.* until it is lifted/)
   })
 
   it('a pause expires by the clock of the peer, and an expiry in the past is refused', async () => {

@@ -11,6 +11,7 @@ import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { Remedy, RemedyOption } from '../../../../src/remedy.ts'
+import { NO_END } from '../../../../src/statements/describe.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import {
   type DirectiveBody,
@@ -24,7 +25,6 @@ import { UNREHEARSED } from './database-law.ts'
 import { ACCEPTING_MS, Releases } from './releases.ts'
 import type { ApplicationSite } from './site.ts'
 
-const PAUSE_MS = 7 * 24 * 3_600_000
 const RESTART_MS = 120_000
 const RESTART_POLL_MS = 5000
 const TEXT = { type: 'string' } as const
@@ -111,9 +111,9 @@ export class ApplicationCommands {
       case 'retry':
         return target === undefined ? undefined : this.#sign({ what, target, peer: flags.host ?? null })
       case 'pause':
-        return this.#sign({ what, target: target ?? null }, PAUSE_MS)
+        return this.#sign({ what, target: target ?? null })
       case 'hold':
-        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } }, PAUSE_MS)
+        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } })
       case 'resume':
         for (const { hash } of site.status().pauses)
           if (hash.startsWith(argument ?? '')) this.#sign({ what, lifts: hash })
@@ -210,12 +210,12 @@ export class ApplicationCommands {
     this.#send('directive', world.makeDocument(body))
   }
 
-  #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
-    const { fleet, chronicle, contacted } = this.#site
+  #sign(said: Said): void {
+    const { fleet, chronicle } = this.#site
     const body = { ...this.#nextHeader(), ...said }
     const { already, none = already } = predictEffect(body, this.#site.status())
     if (none !== undefined) return this.#site.note(`nothing is signed: ${none}`)
-    const statement = fleet.world.makeStatement(body, contacted!.clockMs + lastsMs)
+    const statement = fleet.world.makeStatement(body, Date.parse(NO_END))
     chronicle.statements.push(statement)
     if (said.what === 'retry' && said.peer === null) this.#forgive(said.target, statement)
     this.#send('statement', statement.bytes)

@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { Generator } from '../../../../src/prng.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
-import { findWay, listSkippedByAll, listStops, locateHeld, wouldRevert } from '../../../../src/upgrade/application/skipping.ts'
+import {
+  findWay,
+  listSkippedByAll,
+  listStops,
+  locateHeld,
+  wouldRevert
+} from '../../../../src/upgrade/application/skipping.ts'
 import { type ClassUpgrade, type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
