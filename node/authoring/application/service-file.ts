@@ -351,13 +351,14 @@ const orderedKeys = {
     .describe(
       'A shell line that each canary runs against a new release at $UPSTART_URL, or its `command` with a time `limit`, which is 5m by default.'
     ),
-  database: mapping(
-    { ...databaseFields, lockLimit: withFractions(databaseFields.lockLimit) },
-    'write it as in { postgres: DATABASE_URL }'
-  )
+  database: z
+    .union(
+      [z.literal('none'), mapping({ ...databaseFields, lockLimit: withFractions(databaseFields.lockLimit) })],
+      'expected a mapping or "none"; write it as in { postgres: DATABASE_URL }'
+    )
     .optional()
     .describe(
-      'Rehearses `migrateOnce` on a private copy. `postgres` names the variable or secret with the URL, and `direct` one that leads past a pooler. `lockLimit` is 5s by default.'
+      'Rehearses `migrateOnce` on a private copy. `postgres` names the variable or secret with the URL, and `direct` one that leads past a pooler. `lockLimit` is 5s by default. With none, `migrateOnce` runs without a rehearsal.'
     )
 }
 
@@ -369,14 +370,16 @@ const isUnordered = <Key extends string>(
 /** Every other key of an application is written as `application.ts` declares it. */
 const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
 
+const isRehearsed = (database: unknown): database is object => typeof database === 'object'
+
 function checkDatabase(settings: z.infer<z.ZodObject<typeof orderedKeys>>, context: z.core.$RefinementCtx): void {
   const { database, migrateOnce, rehearse, variables, secrets } = settings
-  if (database === undefined) return
+  if (!isRehearsed(database)) return
   const refuse = (message: string, ...path: string[]): void => context.addIssue({ code: 'custom', path, message })
   if (migrateOnce === undefined)
     refuse('there is no "migrateOnce" to rehearse; add that key, or remove this one', 'database')
   if ((typeof rehearse === 'object' ? rehearse.peers : rehearse) === 'none')
-    refuse('"database" asks for a rehearsal; remove one of the two keys', 'rehearse')
+    refuse('"database" asks for a rehearsal; remove this key, or write "database: none"', 'rehearse')
   for (const field of ['postgres', 'direct'] as const) {
     const name = database[field]
     if (name === undefined || Object.hasOwn(variables, name) || secrets?.names.includes(name)) continue
@@ -392,7 +395,7 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
   })
   .refine(
-    ({ data, database, scratchTables = [] }) => data.length > 0 || database !== undefined || scratchTables.length === 0,
+    ({ data, database, scratchTables = [] }) => data.length > 0 || isRehearsed(database) || scratchTables.length === 0,
     {
       path: ['scratchTables'],
       error:
@@ -430,18 +433,19 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
   })
   .refine(
     ({ migrateOnce, data, database, rehearse = 'none' }) =>
-      migrateOnce === undefined || data.length > 0 || database !== undefined || rehearse === 'none',
+      migrateOnce === undefined || data.length > 0 || isRehearsed(database) || rehearse === 'none',
     {
       path: ['rehearse'],
       error:
-        'a service with "migrateOnce" and without "data" has nothing that could be rehearsed; add "database", or remove this key'
+        'a service with "migrateOnce" and without "data" has nothing that could be rehearsed; name its address in "database", or remove this key'
     }
   )
   .superRefine(checkDatabase)
 
 type WrittenSettings = z.infer<typeof serviceSchema>
 
-export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs' | 'rehearse' | 'publicVariables'> & {
+export type ServiceSettings = Omit<WrittenSettings, 'data' | 'database' | 'needs' | 'rehearse' | 'publicVariables'> & {
+  database?: Exclude<WrittenSettings['database'], 'none'>
   rehearse?:
     | z.infer<typeof rehearsing>
     | { peers?: z.infer<typeof rehearsing> | undefined; limit?: string | undefined }
@@ -474,6 +478,7 @@ function toSettings({ publicVariables: _, ...written }: WrittenSettings): Servic
     data: written.data.map(pathOf),
     ...(dataFiles.length > 0 && { dataFiles }),
     ...splitRehearse(written.rehearse),
+    ...(written.database === 'none' && { database: undefined }),
     ...(network === false && { needs: files && { files }, isOffline: true })
   }
 }
@@ -503,6 +508,8 @@ export interface ServiceFile {
   settings: ServiceSettings
   /** This is no setting, because it changes nothing in a release. */
   publicVariables: readonly string[]
+  /** Whether the file has `database: none`. It is no setting, because it changes nothing in a release. @default false */
+  declinesDatabase?: boolean
   /** Returns the file, line and column of a key, for error messages. */
   placeOf(key: keyof ServiceSettings): string
   /** The values that YAML probably reads differently than their author meant. */
@@ -591,6 +598,7 @@ function parseSettings(path: string, bytes: Buffer): ServiceFile {
       path,
       directory: resolve(dirname(path)),
       settings: toSettings(parsed.data),
+      declinesDatabase: parsed.data.database === 'none',
       publicVariables: parsed.data.publicVariables,
       placeOf: (key) => read.placeOf(writtenNameOf(key).split('.')),
       warnings: read.warnings

@@ -24,6 +24,7 @@ const SETTINGS = `name: Shop
 command: node server.cjs
 hosts: each
 migrateOnce: 'true'
+database: none
 schedule: immediately
 `
 

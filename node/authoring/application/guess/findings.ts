@@ -17,6 +17,7 @@ export interface Values {
   migrate?: string | undefined
   skipNoopMigrate?: boolean | undefined
   migrateOnce?: string | undefined
+  database?: { postgres: string } | 'none' | undefined
   overlap?: boolean | undefined
   assets?: Record<string, string> | undefined
   healthPath?: string | undefined
@@ -97,6 +98,7 @@ export const KEYS: readonly Key[] = [
   'migrate',
   'skipNoopMigrate',
   'migrateOnce',
+  'database',
   'overlap',
   'assets',
   'healthPath',

@@ -102,7 +102,7 @@ function noteReplacedMigration(findings: readonly Findings[], written: Key): str
 }
 
 const explainNoMigration = (line: string): string =>
-  `it is not known which database the migration is for. List a SQLite file in "data", and add "migrate: ${line}". For a database server, name that key "migrateOnce"`
+  `it is not known which database the migration is for. List a SQLite file in "data", and add "migrate: ${line}". For a database server, name that key "migrateOnce", and add "database"`
 
 /** A script or the Procfile's `release` may do more than migrate, so the line has to be that of a known tool. */
 function findSkippable(commands: readonly Findings[]): Findings {

@@ -34,6 +34,23 @@ export const noteOtherServers = (configured: readonly Findings[]): string[] =>
       `${describe(one)} too. If production uses it, rename "migrate" to "migrateOnce", and add "needs: { network: true }" and its password in "secrets"`
   )
 
+/** Only PostgreSQL can be rehearsed. Without a value for the key, `deploy` asks the author to choose. */
+function chooseDatabaseKey(
+  servers: readonly DatabaseServer[],
+  address: string | undefined,
+  migrate: string | undefined
+): Pick<Values, 'database'> & { advice: string } {
+  const unprotected = 'That database is not copied, rehearsed or rolled back'
+  if (migrate === undefined) return { advice: unprotected }
+  if (servers.every(({ product }) => product !== 'PostgreSQL')) return { database: 'none', advice: unprotected }
+  const rehearsed = 'That database is not rolled back, so each migration is rehearsed on a private copy'
+  if (address === undefined || servers[0]!.product !== 'PostgreSQL')
+    return {
+      advice: `${rehearsed}. Add a secret with its whole URL as "database: { postgres: ${USUAL_VARIABLE} }", and install PostgreSQL on the hosts`
+    }
+  return { database: { postgres: address }, advice: `${rehearsed}. Install PostgreSQL on the hosts` }
+}
+
 export function findSharedKeys(project: Project, configured: readonly Findings[], { migrate, data }: Values): Findings {
   const servers = listServers(configured)
   const { source = '', product, isAssumed = false } = servers[0]!
@@ -44,19 +61,11 @@ export function findSharedKeys(project: Project, configured: readonly Findings[]
   const named = servers.flatMap(({ variables = [] }) => variables)
   const names = named.length === 0 ? [USUAL_VARIABLE] : named
   const address = names.find((name) => /UR[LI]$|CONNECTION_STRING$/.test(name))
-  const key =
-    address === undefined
-      ? `a secret with its whole URL as "database: { postgres: ${USUAL_VARIABLE} }"`
-      : `"database: { postgres: ${address} }"`
-  // The `database` key is suggested instead of added, because it requires PostgreSQL to be installed on the hosts.
-  const advice =
-    product === 'PostgreSQL' && migrate !== undefined
-      ? `That database is not rolled back. To rehearse each migration on a private copy, add ${key}, and install PostgreSQL on the hosts`
-      : 'That database is not copied, rehearsed or rolled back'
+  const { advice, ...database } = chooseDatabaseKey(servers, address, migrate)
   // Each host would have its own copy of the files, and two versions cannot use them at once.
   const withoutData = data === undefined ? { hosts: 'each', overlap: true } : {}
   return {
-    guesses: guessed(source, { needs: { network: true }, ...withoutData }),
+    guesses: guessed(source, { needs: { network: true }, ...database, ...withoutData }),
     secrets: { source, names },
     notes: [
       `${describe(servers[0]!)}. ${advice}`,

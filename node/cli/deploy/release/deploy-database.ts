@@ -1,4 +1,4 @@
-/** Checks, before `deploy` builds, that the host of `migrateOnce` can rehearse a declared database (SPEC L54). */
+/** Checks that `migrateOnce` will be rehearsed on a copy of its database, unless the author has declined that (SPEC L54). */
 
 import { Refusal } from '../../../../src/errors.ts'
 import { option, step, upstart } from '../../../../src/remedy.ts'
@@ -7,6 +7,22 @@ import { chooseRunHost } from '../../../peer/status/applications/run-hosts.ts'
 import { hostOf, peerArgument } from '../../../peer/status/remedies/peer-remedies.ts'
 import { nameOf } from '../../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../../peer/status/report/status.ts'
+
+/** @throws Refusal Malformed if a new release would migrate a live database without a rehearsal, and nobody has chosen that */
+export function checkDatabaseDeclared({ settings, declinesDatabase, placeOf }: ServiceFile): void {
+  if (settings.migrateOnce === undefined || settings.database !== undefined || declinesDatabase === true) return
+  const problem = `${placeOf('migrateOnce')}: "migrateOnce" needs the key "database", because a migration of a live database cannot be taken back`
+  throw new Refusal('Malformed', problem, {
+    fix: [
+      option(
+        'repair',
+        'to rehearse it on a copy of PostgreSQL',
+        step('name the variable with the address, as in "database: { postgres: DATABASE_URL }"')
+      ),
+      option('force', 'to run it without a rehearsal, as other databases require', step('write "database: none"'))
+    ]
+  })
+}
 
 function findLack({ isUnconfined, lacksPostgres }: PeerStatus): { what: string; fix: string } | undefined {
   if (isUnconfined) return { what: 'a sandbox', fix: 'run "apt-get install bubblewrap", and restart the peer' }

@@ -18,7 +18,7 @@ import { conflict } from '../../options.ts'
 import { BackgroundWork } from '../background-work.ts'
 import { type DeployOptions, listRepeatedFlags } from '../deploy-delivery.ts'
 import { offerCorrection } from './correction-offer.ts'
-import { checkDatabaseHost } from './deploy-database.ts'
+import { checkDatabaseDeclared, checkDatabaseHost } from './deploy-database.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
@@ -73,6 +73,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
     await checkReleases(steps, fleet.status)
+    checkDatabaseDeclared(service)
     if (steps.options.hostCheck !== false) release.notes.push(...(await refuseRemovedData(release)))
     for (const warning of await listWarningsAfterBuild(release)) output.warn(warning)
     const packed = await delivery.pack(scratch)

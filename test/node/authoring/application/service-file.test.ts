@@ -197,7 +197,12 @@ schedule: { canary: { count: 1, soak: 10m } }
       /remove/
     ],
     ['a database without a migration', `${MINIMAL}database: { postgres: URL }`, /no "migrateOnce"/, /add that key/],
-    ['a bare database', `${MINIMAL}migrateOnce: x\ndatabase: postgres`, /database: expected a mapping/, /DATABASE_URL/],
+    [
+      'a bare database',
+      `${MINIMAL}migrateOnce: x\ndatabase: postgres`,
+      /database: expected a mapping or "none"/,
+      /DATABASE_URL/
+    ],
     ['an unknown address', `${MINIMAL}migrateOnce: x\ndatabase: { postgres: URL }`, /no such variable/, /"secrets"/],
     [
       'an address in place of its variable',

@@ -40,7 +40,12 @@ describe('a damaged bundle of an earlier release', function () {
     ['the installation', 'rehearse: none'],
     ['a rehearsal', 'rehearse: all'],
     ['the extraction of the assets', 'rehearse: none\nassets: { /static/: public }'],
-    ['"migrateOnce"', 'rehearse: none\nmigrateOnce: test -f public/library.txt', '--migrate-on', 'till-1']
+    [
+      '"migrateOnce"',
+      'rehearse: none\ndatabase: none\nmigrateOnce: test -f public/library.txt',
+      '--migrate-on',
+      'till-1'
+    ]
   ] as const
   for (const [reader, settings, ...flags] of READERS)
     it(`D10: is fetched again if ${reader} finds it, and the release succeeds`, async () => {

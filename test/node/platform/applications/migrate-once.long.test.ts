@@ -79,7 +79,7 @@ describe('migrateOnce on real peers', function () {
 
   function commit(release: number, { column = 'total', soak = '1s' } = {}): void {
     const settings = [
-      'name: Till\ncommand: node server.cjs\nhosts: each\nmigrateOnce: node migrate.cjs',
+      'name: Till\ncommand: node server.cjs\nhosts: each\ndatabase: none\nmigrateOnce: node migrate.cjs',
       `secrets: { file: ${secrets}, names: [DATABASE_URL] }\nneeds: { network: true }`,
       `schedule: { canary: { count: 1, soak: ${soak} } }\n`
     ]
@@ -283,7 +283,7 @@ describe('migrateOnce with a second signature', function () {
       await fleet.upstart('root rotate --release 2:anna.pub,.upstart/release.pub --sign .upstart/root -o next.json')
       await fleet.upstart('inject next.json')
       const app = new Repository(fleet.path('till'))
-      const settings = 'name: Till\ncommand: serve\nhosts: each\nmigrateOnce: migrate\n'
+      const settings = 'name: Till\ncommand: serve\nhosts: each\ndatabase: none\nmigrateOnce: migrate\n'
       app.commit('Release 1', { 'upstart-service.yaml': settings, 'notes.txt': '' })
       const { code, out, error } = await inProcess(app.directory, ['deploy'], 'upstart')
       assert.equal(code, 5, error + out)

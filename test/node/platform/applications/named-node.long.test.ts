@@ -94,7 +94,7 @@ describe('an application that names its Node.js', function () {
 
   it('Y37: the build and all commands get Node.js 22, from the host, from a release, and after its rollback', async function () {
     if (!existsSync(NODE) || findProgram('c++') === null) return this.skip() // lacks: Node.js 22 in /opt/node-22 or a C++ compiler
-    await deploy('a', `${OF_HOST}${BUILD}migrateOnce: node main.cjs once`)
+    await deploy('a', `${OF_HOST}${BUILD}migrateOnce: node main.cjs once\ndatabase: none`)
     assert.equal((await fleet.status()).peers[0]!.nodeVersion, process.versions.node)
     assert.throws(() => process.dlopen({ exports: {} }, fleet.app.path('built/addon.node')), {
       code: 'ERR_DLOPEN_FAILED'

@@ -10,7 +10,7 @@ describe('a release that removes an entry from "data"', function () {
 
   function deployWithout(settings: string): ReturnType<TillFleet['sign']> {
     fleet.commit(2)
-    const file = `name: Till\ncommand: node server.cjs\nmigrateOnce: test -f server.cjs\n${COMMON}\n${settings}\n`
+    const file = `name: Till\ncommand: node server.cjs\ndatabase: none\nmigrateOnce: test -f server.cjs\n${COMMON}\n${settings}\n`
     fleet.commitFiles(2, { 'upstart-service.yaml': file })
     return fleet.sign('deploy')
   }

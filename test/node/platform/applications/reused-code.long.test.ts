@@ -91,7 +91,10 @@ for (const [name, flags] of [
       await check(1, 1)
       await deploy(2, 'rehearse: none')
       await check(2)
-      await deploy(3, `migrate: echo 3 > migrated.txt\nskipNoopMigrate: true\nmigrateOnce: test -f ${BALLAST}`)
+      await deploy(
+        3,
+        `migrate: echo 3 > migrated.txt\nskipNoopMigrate: true\ndatabase: none\nmigrateOnce: test -f ${BALLAST}`
+      )
       await check(3)
       const kept = listPreviousStates(data()).map(({ path }) => join(path, 'files/object'))
       assert.ok(existsSync(join(kept.at(-1)!, 'sales.txt')))

@@ -77,7 +77,7 @@ for (const sandbox of ['bwrap', 'none'])
 
     it('Y60: the service, a worker, a task and "migrateOnce" write to it', async () => {
       const said = await deploy(
-        'migrateOnce: touch files/once',
+        'migrateOnce: touch files/once\ndatabase: none',
         'workers: { jobs: touch files/worker && exec sleep 600 }'
       )
       assert.match(said, /outside of the peers' care.*takes their place: files\/logo\./)

@@ -63,6 +63,7 @@ export const serviceFile = (name: string, volume: string, soak = '5s'): Record<s
     needs: { network: true },
     volumes: { files: volume },
     migrateOnce: 'bin/rails db:migrate',
+    database: 'none',
     overlap: true,
     healthPath: '/release.txt',
     startsWithin: '5m',

@@ -14,7 +14,7 @@ import { type Change, OBSERVING_TABLES, Source } from './source.ts'
 
 export const HOSTS = [0, 1, 2] as const
 export const START_FLEET = ['fleet', 'new', 'shop', '--local', String(HOSTS.length)]
-const EXPECTED_KEYS = ['hosts', 'secrets', 'needs', 'migrateOnce', 'overlap', 'assets', 'workers']
+const EXPECTED_KEYS = ['hosts', 'secrets', 'needs', 'migrateOnce', 'database', 'overlap', 'assets', 'workers']
 export const SECRETS = 'production.env'
 const PATIENCE_MS = 300_000
 const POLL_MS = 200
@@ -94,6 +94,8 @@ export class Shop {
    * @param soak replaces the default schedule's minute, to save time
    */
   change(change: Change, soak?: string): string {
+    // The later parts observe slow and failing migrations in the live database, which a rehearsal would stop.
+    this.#file.set('database', 'none')
     this.#file.set('schedule', soak && { canary: { count: 1, soak } })
     return this.#source.change(change)
   }

@@ -14,7 +14,7 @@ const LABELLED = 'hosts: { label: role=till }'
 const CANARY = 'schedule: { canary: { count: 1, soak: 2s } }\nrehearse: none'
 const GOOD = `${LABELLED}\n${CANARY}`
 const BAD = `${GOOD}\nsmokeTest: exit 1`
-const MIGRATING = `${GOOD}\nmigrateOnce: echo migrated`
+const MIGRATING = `${GOOD}\ndatabase: none\nmigrateOnce: echo migrated`
 
 /** This release fails to start on a host that has sold anything. */
 const FRAGILE = `if (require('node:fs').existsSync('sales.txt')) process.exit(1)
