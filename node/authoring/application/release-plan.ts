@@ -43,7 +43,7 @@ import { listDroppedData } from './removed-entries.ts'
 import { listScratch, listWorkers, markDirectories, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
 import { refuseSecretVariables } from './shipped-variables.ts'
-import { describeSuperseded, listSuperseded } from './superseded-releases.ts'
+import { checkLeftMigrations, describeSuperseded, listSuperseded } from './superseded-releases.ts'
 
 /** What applies to one release only. */
 export interface ReleaseOptions extends AdapterOptions {
@@ -320,7 +320,9 @@ export async function planRelease(
   const findings = await findIrreversibleReleases(history)
   const corrected = correction && describeCorrection(history, correction, findings.irreversible)
   const takenBack = fleet.status.log.filter((one) => faulty.some(({ version }) => version === one.version))
-  const overtaken = describeSuperseded(superseded, migrateOnce !== undefined, takenBack)
+  const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
+  if (migrateOnce === undefined)
+    overtaken.push(...checkLeftMigrations([...superseded, ...takenBack], options.force === true))
   const named = await planNamedHosts(history, draft.planned)
   const ofHistory = [lost, corrected ?? [], overtaken, named.notes, aborts].flat()
   return {

@@ -3,8 +3,10 @@
  * they remember (L49). Only the packed rollback has to be chosen here, because its code is included in the release.
  */
 
+import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
+import { option, step } from '../../../src/remedy.ts'
 import type { ServiceEvidence, VersionEvidence } from '../../../src/upgrade/standing/evidence.ts'
 import { findAwaited, lacksCode } from '../../../src/upgrade/standing/migration-order.ts'
 import { foreseeRollbackTarget } from '../../../src/upgrade/standing/rollback-target.ts'
@@ -87,20 +89,32 @@ function nameVersions(some: readonly LoggedUpgrade[]): string {
 const listUnmigrated = (some: readonly LoggedUpgrade[]): LoggedUpgrade[] =>
   some.filter(({ migrateOnce }) => migrateOnce && migrateOnce.state !== 'succeeded')
 
-/** @param corrected the releases that the next one corrects. Their migrations are lost too if it has none. */
-export function describeSuperseded(
-  superseded: readonly LoggedUpgrade[],
-  hasMigrateOnce: boolean,
-  corrected: readonly LoggedUpgrade[] = []
-): string[] {
-  const facts =
-    superseded.length === 0
-      ? []
-      : [`this release supersedes ${nameVersions(superseded)}, which no reachable host has installed`]
-  const unmigrated = listUnmigrated(hasMigrateOnce ? superseded : [...superseded, ...corrected])
-  if (unmigrated.length === 0) return facts
-  const migrations = hasMigrateOnce
-    ? `the migrations of ${nameVersions(unmigrated)} and of this release will run together, while the hosts still serve their present code`
-    : `"migrateOnce" of ${nameVersions(unmigrated)} has not succeeded, and this release has none`
-  return [...facts, migrations]
+export function describeSuperseded(superseded: readonly LoggedUpgrade[], hasMigrateOnce: boolean): string[] {
+  if (superseded.length === 0) return []
+  const fact = `this release supersedes ${nameVersions(superseded)}, which no reachable host has installed`
+  const unmigrated = listUnmigrated(superseded)
+  if (!hasMigrateOnce || unmigrated.length === 0) return [fact]
+  return [
+    fact,
+    `the migrations of ${nameVersions(unmigrated)} and of this release will run together, while the hosts still serve their present code`
+  ]
+}
+
+/**
+ * Checks a release without `migrateOnce`, whose code may need the schema of a migration that has failed or has never run.
+ * @param passed the releases that it corrects or supersedes
+ * @returns a note, if it is forced
+ * @throws Refusal if it leaves such a migration behind
+ */
+export function checkLeftMigrations(passed: readonly LoggedUpgrade[], isForced: boolean): string[] {
+  const unmigrated = listUnmigrated(passed)
+  if (unmigrated.length === 0) return []
+  const problem = `"migrateOnce" of ${nameVersions(unmigrated)} has not succeeded, and this release has none`
+  if (isForced) return [problem]
+  throw new Refusal('Usage', `${problem}, so its code would start on a schema that it may not expect`, {
+    fix: [
+      option('repair', null, step('put "migrateOnce" back into the service file, and correct the migration')),
+      option('force', 'if this code works on the present schema', step('pass --force'))
+    ]
+  })
 }

@@ -203,7 +203,10 @@ export const deployCommand = defineCommand<DeployOptions>({
         '--old-api',
         'after a breaking release has failed or was rolled back: this release has the API from before it'
       )
-      .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
+      .option(
+        '--force',
+        'with a service file: deploy a commit that lacks the changes of the running one, or that drops a failed "migrateOnce"'
+      )
       .option(
         '--no-host-check',
         'with a service file: do not ask the hosts about their secrets, permissions and stray files'

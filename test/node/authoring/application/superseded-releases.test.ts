@@ -1,7 +1,11 @@
 /** Which release a rollback returns to (SPEC U40, U41). */
 
 import assert from 'node:assert/strict'
-import { describeSuperseded, listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
+import {
+  checkLeftMigrations,
+  describeSuperseded,
+  listSuperseded
+} from '../../../../node/authoring/application/superseded-releases.ts'
 import { decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import type { ReleaseStatus } from '../../../../node/peer/status/applications/run-status.ts'
@@ -50,10 +54,17 @@ describe('superseded releases', () => {
     const { superseded, restored } = choose(status, true)
     assert.equal(restored, 1)
     assert.match(describeSuperseded(superseded, true).join(), /supersedes version 2.*run together/)
-    assert.deepEqual(describeSuperseded([], true, superseded), [])
-    assert.deepEqual(describeSuperseded([], false, superseded), [
-      '"migrateOnce" of version 2 has not succeeded, and this release has none'
-    ])
+  })
+
+  it('U40: a release without migrateOnce passes a run that has not succeeded only with --force', () => {
+    const passing = (state: 'pending' | 'failed' | 'unknown' | 'succeeded') => [
+      { ...statusWith('waiting').log[1]!, migrateOnce: { id: '', object: 'IntSet', version: 2, peer: '', state } }
+    ]
+    for (const state of ['pending', 'failed', 'unknown'] as const) {
+      assert.throws(() => checkLeftMigrations(passing(state), false), { name: 'Usage', message: /--force/ })
+      assert.match(checkLeftMigrations(passing(state), true).join(), /version 2 has not succeeded/)
+    }
+    assert.deepEqual(checkLeftMigrations(passing('succeeded'), false), [])
   })
 
   it('U40: a release counts as installed once a reachable host has stopped for it', () => {
