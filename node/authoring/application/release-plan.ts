@@ -276,6 +276,7 @@ export async function planRelease(
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerFeatures(service, hosts)
   const { migrateOnce } = settings
+  const { force: isForced = false } = options
   const draft = draftRelease(service, history, hosts, options)
   const given = await readAdapters(service, options, history)
   const previous = history.newest
@@ -284,19 +285,8 @@ export async function planRelease(
   const contents = await (options.readContents?.(predecessor) ?? buildContents(service, output, predecessor))
   const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
   const record = beginRecord(service, contents, identify(contents.sha256), given?.sha256)
-  const release = {
-    history,
-    hosts,
-    service,
-    contents,
-    record,
-    previous,
-    good: previous,
-    restored: previous,
-    skipped: [],
-    texts: {},
-    notes: []
-  }
+  const unchanged = { previous, good: previous, restored: previous, skipped: [], texts: {}, notes: [] }
+  const release = { history, hosts, service, contents, record, ...unchanged }
   const isRepeated = await isRunning(record, history, options, async () =>
     identify(await hashAsArchive(contents.files))
   )
@@ -313,7 +303,7 @@ export async function planRelease(
   const lost = await checkLost(history, faulty)
   const good = correction === undefined ? previous : correction.good
   const { restored, superseded, skipped } = await chooseRestored(history, good, migrateOnce !== undefined)
-  const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
+  const ancestry = await history.checkAncestry(contents, faulty, isForced)
   checkNativeCode(contents.files, listArchitectures(hosts))
   const beforeFaults = (correction && restored) ?? good
   const { texts, notes, ...modules } = await planAdapters(service, given, history, beforeFaults, options.flags)
@@ -321,10 +311,9 @@ export async function planRelease(
   const corrected = correction && describeCorrection(history, correction, findings.irreversible)
   const takenBack = fleet.status.log.filter((one) => faulty.some(({ version }) => version === one.version))
   const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
-  if (migrateOnce === undefined)
-    overtaken.push(...checkLeftMigrations([...superseded, ...takenBack], options.force === true))
+  const left = migrateOnce === undefined ? checkLeftMigrations([...superseded, ...takenBack], isForced) : []
   const named = await planNamedHosts(history, draft.planned)
-  const ofHistory = [lost, corrected ?? [], overtaken, named.notes, aborts].flat()
+  const ofHistory = [lost, corrected ?? [], overtaken, left, named.notes, aborts].flat()
   return {
     ...release,
     isUnchanged: false,

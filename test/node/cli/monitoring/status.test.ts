@@ -556,15 +556,19 @@ describe('status and explain', () => {
     const longer = await signed('pause')
     assert.equal(longer.already, undefined)
     assert.match(longer.notes.join(), /: upstart resume b{16}/)
-    assert.equal((await signed('pause', '1')).already, undefined, 'another upgrade')
+    assert.equal((await signed('pause', '1', '--expires', '7d')).already, undefined, 'another upgrade')
     const file = join(directory, 'pause.json')
     assert.equal((await signed('pause', '--out', file)).path, file, 'whoever asks for a file gets it')
     fleet.status.pauses[0]!.of = { peer: SECOND }
-    assert.equal((await signed('pause', '--host', SECOND)).already, true)
-    assert.equal((await signed('hold', SECOND)).already, undefined, 'resume would end the pause, but no hold')
+    assert.equal((await signed('pause', '--host', SECOND, '--expires', '7d')).already, true)
+    assert.equal(
+      (await signed('hold', SECOND, '--expires', '7d')).already,
+      undefined,
+      'resume would end the pause, but no hold'
+    )
     fleet.status.pauses[0]!.of = null
     fleet.status.pauses[0]!.keys = ['c'.repeat(64)]
-    assert.equal((await signed('pause')).already, undefined, 'another person')
+    assert.equal((await signed('pause', '--expires', '7d')).already, undefined, 'another person')
   })
 
   it('a pause and a hold last until they are lifted, unless they are given an end', async () => {

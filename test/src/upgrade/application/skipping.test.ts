@@ -143,13 +143,13 @@ describe('the releases that a peer skips (SPEC L26)', () => {
         assert.equal(versions.at(-1), kinds.length + 1, about)
         for (let version = start + 1; version <= kinds.length + 1; version++)
           if (kindOf(version) === 'written') assert.ok(versions.includes(version), about)
-        for (const version of versions.filter((one) => kindOf(one) === 'revert'))
-          assert.ok(kindOf(version + 1) !== 'release' || versions.includes(version + 3), about)
         for (const [at, stop] of stops.entries()) {
           const from = versions[at - 1] ?? start
           const way = findWay(schema, CLASS, stop, heldAt(from))
           assert.ok(way !== undefined && !skipped.has(stop.entry), about)
           assert.ok(!schema.replaced.has(stop.entry.hash), about)
+          const isFollowed = TRANSFORMS[kindOf(versions[at + 1] ?? 0) ?? 'written'] === TRANSFORMS.release
+          assert.ok(!isFollowed || !wouldRevert(schema, CLASS, stop, heldAt(from)), about)
           assert.deepEqual(stopsOf(schema, from), versions.slice(at), about)
           if (way.transform !== TRANSFORMS.release && way.transform !== null)
             assert.equal(from, stop.version - 1, about)

@@ -23,7 +23,13 @@ export function guessIn({ directory }: Repository, given: Values = {}) {
   const { text, notes, missing } = guessService(directory, { hosts: 'one', ...given })
   const parse = (written: string) =>
     parseServiceFile('file', Buffer.from(written.replace(/^command: #/m, 'command: open #'))).settings
-  return { ...parse(text), notes: notes.join('\n'), missing, reverse: parse(text.replace('# revert', 'revert')).revert }
+  return {
+    ...parse(text),
+    text,
+    notes: notes.join('\n'),
+    missing,
+    reverse: parse(text.replace('# revert', 'revert')).revert
+  }
 }
 
 export const guess = (files: Files, given: Values = {}) => inProject(files, (app) => guessIn(app, given))

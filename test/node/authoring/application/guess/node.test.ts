@@ -129,7 +129,7 @@ describe('init --app in a Directus project', () => {
     const found = guessLocked(DIRECTUS, { '.env': 'DB_CLIENT=pg\nDB_HOST=db\nDB_PASSWORD=hunter2' })
     assert.deepEqual([found.secrets?.names, found.variables?.['DB_CLIENT']], [['DB_HOST', 'DB_PASSWORD'], 'pg'])
     assert.deepEqual([found.migrateOnce, found.needs], ['node_modules/.bin/directus bootstrap', { network: true }])
-    assert.match(found.notes, /add a secret with its whole URL/)
+    assert.match(found.notes, /Add a secret with its whole URL/)
     assert.doesNotMatch(JSON.stringify(found), /hunter2/)
   })
 

@@ -218,7 +218,9 @@ describe('init --app in another Python project', () => {
 
   it('a driver that the code loads shows that the release process of the Procfile migrates a database server', () => {
     const files = { Procfile: 'web: gunicorn app:app\nrelease: flask db upgrade', 'requirements.txt': 'PyMySQL' }
-    assert.equal(guess({ ...files, 'app.py': 'import pymysql' }).migrateOnce, 'python3 -m flask db upgrade')
+    const shared = guess({ ...files, 'app.py': 'import pymysql' })
+    assert.deepEqual([shared.migrateOnce, shared.database], ['python3 -m flask db upgrade', undefined])
+    assert.match(shared.text, /^database: none$/m)
     for (const { migrate, migrateOnce } of [
       guess(files, { data: ['app.db'] }),
       guess({ ...files, 'app.py': "connect('app.db')" })

@@ -88,10 +88,7 @@ describe('init --app in a Rails project', () => {
     })
 
   for (const [settings, note] of [
-    [
-      'adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>',
-      /names PostgreSQL.*"database: \{ postgres: DATABASE_URL \}"/
-    ],
+    ['adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>', /names PostgreSQL.*rehearsed on a private copy/],
     ['<<: *shared\n# database: to/be/chosen.sqlite3', /does not show where.*add "migrate: bin\/rails db:prepare"/s],
     ['<<: *shared\ndatabase: <%= ENV["DATA"] %>/a.db', /does not show where the production database is/],
     ['<<: *shared\ndatabase: /data/a.db', /names \/data\/a.db, which is not below/],
@@ -103,6 +100,12 @@ describe('init --app in a Rails project', () => {
       assert.deepEqual([data, migrate], [['storage'], undefined])
       assert.match(notes, note)
     })
+
+  it('it declares a PostgreSQL database whose address it knows, and leaves the choice open otherwise', () => {
+    const declared = withDatabase('adapter: postgresql\nurl: <%= ENV["SHOP_URL"] %>')
+    assert.deepEqual(declared.database, { postgres: 'SHOP_URL' })
+    assert.doesNotMatch(withDatabase('adapter: postgresql\npassword: <%= ENV["PASSWORD"] %>').text, /^database/m)
+  })
 
   it('a database server gets its variables, but no overlap while each host has uploads', () => {
     const { migrateOnce, secrets, needs, overlap, notes } = withDatabase(
