@@ -25,7 +25,7 @@ interface Deleted {
 }
 
 /** The directories that may have a subdirectory for an object. */
-const PLACES = ['objects', 'kept', 'previous']
+const PLACES = ['objects', 'kept', 'previous', 'var-tmp']
 
 /** @throws Refusal if a process of the service may still be using the data */
 function checkEnded({ ended, installed, takenOff, peer }: StoredPeer, object: string): void {

@@ -246,6 +246,7 @@ async function openProcessHost(options: PeerOptions, volumes: HostVolumes): Prom
     codeDirectories: [join(options.data, 'bundles')],
     stateDirectory: join(options.data, 'objects'),
     outputDirectory: join(options.data, 'logs'),
+    varTmpDirectory: join(options.data, 'var-tmp'),
     maxResidentBytes: options.memoryLimitMib * MIB,
     maxServerResidentBytes: (options.serverMemoryLimitMib ?? Number.POSITIVE_INFINITY) * MIB,
     maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY,

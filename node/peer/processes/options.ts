@@ -74,4 +74,6 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
   volumes?: VolumeSource
   /** The directory in which each object's output is stored for `upstart logs`. By default the output is not stored. */
   outputDirectory?: string
+  /** The directory in which each object has its /var/tmp, for all of its versions. @default that is lost with each process */
+  varTmpDirectory?: string
 }

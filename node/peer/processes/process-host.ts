@@ -152,6 +152,8 @@ interface Places {
   watchedAs?: string
   /** The server whose temporary directories the process uses. @default the process has its own */
   temporaryOf?: [object: string, version: number]
+  /** The object whose lasting /var/tmp the process uses. @default the process has its own */
+  varTmpOf?: string | undefined
   seesHardware?: boolean
   /** It is set if the process may run concurrently with another one of its service. @default it has the machine's host name */
   namedFor?: NameHolder | undefined
@@ -219,6 +221,7 @@ export class ProcessHost implements ServerHost {
       volumes,
       modules,
       watchedAs: plan.object,
+      varTmpOf: plan.isTrial === true ? undefined : plan.object,
       namedFor: setting.application?.overlap && { peer: plan.peer, object: plan.object, purpose: 'web' }
     }
     if (plan.ahead === true && current?.module != null) await this.#tidyCompiled(current.module, log)
@@ -413,6 +416,7 @@ export class ProcessHost implements ServerHost {
       needs,
       volumes,
       modules: [module],
+      varTmpOf: 'databaseCopy' in plan ? undefined : object,
       namedFor: { peer: plan.peer, object, purpose: plan.name ?? role }
     }
     const hosted = await this.#start([role, object, String(version)], places, said, {
@@ -435,7 +439,7 @@ export class ProcessHost implements ServerHost {
     const places: Places = { ...paths, needs, modules: [plan.module], seesHardware: true }
     if (isWriting) places.watchedAs = object
     const shared = isWriting ? plan.version : runningVersion
-    if (shared !== undefined) places.temporaryOf = [object, shared]
+    if (shared !== undefined) Object.assign(places, { temporaryOf: [object, shared], varTmpOf: object })
     const handlers: Handlers = { ...launch.handlers, log: ([message, fields]) => log(String(message), fields) }
     const role = ['server', object, String(plan.version)]
     const hosted = await this.#start(role, places, log, handlers, this.#serverSettings)
@@ -645,6 +649,8 @@ export class ProcessHost implements ServerHost {
     const relocated = files.map((path) => [path, locateSecrets(path)] as const).filter(([path, at]) => at !== path)
     const substitutes = new Map([...(settings.substitutes ?? []), ...relocated])
     const etcDirectory = this.#etc.directory
+    const varTmp = settings.varTmpDirectory && places.varTmpOf && join(settings.varTmpDirectory, places.varTmpOf)
+    if (varTmp !== undefined) await makeDurableDirectory(varTmp)
     const reach = {
       writable,
       attemptDirectory,
@@ -655,6 +661,7 @@ export class ProcessHost implements ServerHost {
       network,
       hasReadOnlyRoot,
       seesHardware,
+      varTmp,
       etcDirectory
     }
     if (temporaryOf === undefined) return { reach }

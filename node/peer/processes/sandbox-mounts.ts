@@ -32,12 +32,16 @@ export interface Reach {
   etcDirectory?: string
   /** The host directory that has a subdirectory for each of `TEMPORARY`. @default they are private and in memory */
   temporaryDirectory?: string
+  /** The host directory that is mounted at `VAR_TMP`. @default it is like the rest of `TEMPORARY` */
+  varTmp?: string | undefined
   /** Whether the process can read the parts of /sys by which servers size their heaps, caches and thread pools. @default false */
   seesHardware?: boolean
 }
 
-/** The directories whose contents programs expect to lose. The sandbox provides `SHARED_MEMORY` too, always in memory. */
-export const TEMPORARY = ['/tmp', '/var/tmp', '/run'] as const
+/** Programs expect the files in this temporary directory to survive a reboot. */
+export const VAR_TMP = '/var/tmp'
+/** The directories for temporary files. The sandbox provides `SHARED_MEMORY` too, always in memory. */
+export const TEMPORARY = ['/tmp', VAR_TMP, '/run'] as const
 export const SHARED_MEMORY = '/dev/shm'
 
 /** Returns the host directory that is mounted at one of `TEMPORARY`. */
@@ -69,6 +73,7 @@ export function mountFlags(reach: Reach, last: readonly string[] = []): string[]
   return [
     ...['--proc', '/proc', '--dev', '/dev', '--tmpfs', SHARED_MEMORY],
     ...temporaryFlags(reach),
+    ...varTmpFlags(reach),
     ...bind('--ro-bind', [...SYSTEM, ...RUNTIME_LIBRARIES, ...settings()]),
     ...etc,
     ...(seesHardware === true ? [...bind('--ro-bind', HARDWARE), ...cgroupFlags()] : []),
@@ -96,6 +101,12 @@ function temporaryFlags({ readable, writable, hasReadOnlyRoot, temporaryDirector
     ...TEMPORARY.flatMap((path) => mount(path)),
     ...(hasMounts ? mount('/var/run', '/run') : ['--symlink', '../run', '/var/run'])
   ]
+}
+
+function varTmpFlags({ readable, writable, readableInVolumes = [], varTmp }: Reach): string[] {
+  // A service could otherwise leave a symlink at a mount point of its next sandbox.
+  const hasMounts = [...readable, ...writable, ...readableInVolumes].some((path) => isWithin(path, VAR_TMP))
+  return varTmp === undefined || hasMounts ? [] : ['--bind', varTmp, VAR_TMP]
 }
 
 function settings(): string[] {

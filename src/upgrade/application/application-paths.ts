@@ -4,8 +4,8 @@
  */
 
 /**
- * The caches, logs and temporary files that every application may lose. An application's own patterns are added to these. The
- * directories `tmp` and `logs` are not listed as a whole, because applications also keep uploads and records there.
+ * The caches and the runtime files that every application may lose, because it creates them again. An application's own patterns are
+ * added to these. The directory `tmp` is not listed as a whole, because applications also keep uploads there.
  */
 export const DEFAULT_SCRATCH: readonly string[] = [
   '__pycache__',
@@ -14,14 +14,7 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   '/.npm',
   '/.next/cache',
   '/tmp/cache',
-  '/log/*.log*',
-  '/logs/*.log*',
-  '*.log',
-  '*.log.?',
-  '*.log.?.gz',
-  '/nohup.out',
   '/tmp/pids',
-  '*.tmp',
   '*.pid',
   // Rails and Puma.
   '/tmp/sockets',
@@ -30,13 +23,21 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   '/tmp/local_secret.txt',
   '/tmp/development_secret.txt',
   '/tmp/puma.state',
-  // Celery's scheduler notes here when it last ran each task.
-  '/celerybeat-schedule*',
   // These tools keep their settings in the home directory, which is the application's directory.
   '/.bundle/cache',
   '/.config/nextjs-nodejs',
   '/.config/prisma-nodejs',
-  '/.gunicorn',
+  '/.gunicorn'
+]
+
+const LOGS: readonly string[] = ['/log/*.log*', '/logs/*.log*', '*.log', '*.log.?', '*.log.?.gz', '/nohup.out']
+
+/** The files that nobody lists as `data`, and that nothing creates again. A release carries them over, as an ordinary host would. */
+const CARRIED: readonly string[] = [
+  ...LOGS,
+  '*.tmp',
+  // Celery's scheduler notes here when it last ran each task.
+  '/celerybeat-schedule*',
   // Consoles, shells and pagers that are started with `upstart run`.
   '/.*_history',
   '/.*_history-*',
@@ -99,6 +100,8 @@ function toExpression(pattern: string): string {
 const matchAny = (patterns: readonly string[]): RegExp => new RegExp(patterns.map(toExpression).join('|'), 's')
 
 const GENERATED = matchAny(DEFAULT_GENERATED)
+const REGENERATED = matchAny(DEFAULT_SCRATCH)
+const LOG = matchAny(LOGS)
 /** The standalone server of Next.js runs in this directory, so the application's own files, such as uploads, appear there. */
 const STANDALONE = /(^|\/)\.next\/standalone\//
 
@@ -108,6 +111,8 @@ function belongsTo(entry: string, path: string): boolean {
   const [suffix = ''] = path.slice(entry.length).split('/', 1)
   return withoutCompanionSuffix(suffix) === ''
 }
+
+export const isLog = (path: string): boolean => LOG.test(path)
 
 export interface PathLists {
   data: readonly string[]
@@ -126,7 +131,7 @@ export class ApplicationPaths {
 
   constructor({ data, scratch }: PathLists) {
     this.#data = data.map(withoutTrailingSlash)
-    this.#scratch = matchAny([...DEFAULT_SCRATCH, ...scratch])
+    this.#scratch = matchAny([...DEFAULT_SCRATCH, ...CARRIED, ...scratch])
     this.#ownScratch = scratch.map((pattern) => new RegExp(toExpression(pattern), 's'))
   }
 
@@ -145,10 +150,16 @@ export class ApplicationPaths {
     return this.#data.some((one) => one.startsWith(`${path}/`))
   }
 
-  /** Whether a file may be dropped. Data is never scratch, whatever its name. */
+  /** Whether a file is a by-product of running the application, which may be dropped unless `isCarried`. Data never is. */
   isScratch(path: string): boolean {
     const isListed = this.#scratch.test(path) || (COMPANION.test(path) && this.isListedAsScratch(path))
     return isListed && !this.isData(path)
+  }
+
+  /** Whether a scratch file stays in place through a release. The application's own `scratch` drops it instead. */
+  isCarried(path: string): boolean {
+    const mayBeDropped = REGENERATED.test(path) || this.isGenerated(path) || this.isListedAsScratch(path)
+    return this.isScratch(path) && !mayBeDropped
   }
 
   /** Whether a release may replace or drop a file that the service has written, because a framework generates that file. */

@@ -93,6 +93,7 @@ export class ApplicationExtension implements ObjectExtension {
   }
 
   onServing(object: string, running: Running): void {
+    this.#overlapped.onServing(object, running.attempt)
     this.#init.frontPages.onServing(object, running.process)
     this.workersOf(object).start(running)
   }

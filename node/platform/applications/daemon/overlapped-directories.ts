@@ -1,6 +1,7 @@
 /**
  * Removes the directory of a process that has served while its successor started (SPEC Y38). That process may have written stray
  * files after they were last checked, so the directory is searched once the process has exited, and is kept if it has any.
+ * The search also appends the late lines of its logs to those of the current version.
  *
  * A marker next to the directory is durable before the commit. It makes the next daemon do the search after a crash.
  */
@@ -37,6 +38,8 @@ export class OverlappedDirectories {
   readonly #directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>
   /** The directories that are still in use or are being removed, by path. */
   readonly #pending = new Map<string, { object: string; removed: Promise<void> }>()
+  /** The current attempt of each object. */
+  readonly #current = new Map<string, number>()
   #isClosed = false
 
   constructor(init: OverlappedInit, directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>) {
@@ -59,6 +62,10 @@ export class OverlappedDirectories {
     await draft.sync()
     draft.rename()
     await syncOne(dirname(marker))
+  }
+
+  onServing(object: string, attempt: number): void {
+    this.#current.set(object, attempt)
   }
 
   unmark(object: string, attempt: number): void {
@@ -90,6 +97,7 @@ export class OverlappedDirectories {
 
   /** Takes up the marked directories of the attempts before `current`. */
   resume(object: string, current: number): void {
+    this.#current.set(object, current)
     const names = unlessMissing(() => readdirSync(dirname(this.#directories.pathOf(object, current))), [])
     for (const name of names.filter((one) => one.endsWith(MARKER))) {
       const attempt = Number.parseInt(name, 10)
@@ -113,7 +121,10 @@ export class OverlappedDirectories {
     const { version, scratch, copiedAt } = this.#readMarker(object, attempt)
     // A crash may have come between the move of a kept directory and the removal of its marker.
     const isThere = lstatSync(attemptDirectory, { throwIfNoEntry: false }) !== undefined
-    const unsaved = isThere ? await this.#search({ attemptDirectory, scratch, copiedAt, isRunning: false }) : []
+    const current = this.#current.get(object) ?? attempt
+    const successor = current > attempt ? this.#directories.pathOf(object, current) : undefined
+    const search = { attemptDirectory, scratch, copiedAt, isRunning: false, successor }
+    const unsaved = isThere ? await this.#search(search) : []
     if (unsaved.length > 0) {
       const path = await this.#init.kept?.keepReplaced(object, attemptDirectory, version, attempt)
       const text = `version ${version} has written ${formatSome(unsaved)} while it was being replaced`
@@ -127,8 +138,8 @@ export class OverlappedDirectories {
   async #search(search: UnsavedSearch): Promise<string[]> {
     const { host } = this.#init
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
-    const { attemptDirectory, isRunning } = search
-    const paths = [attemptDirectory]
+    const { attemptDirectory, isRunning, successor } = search
+    const paths = successor === undefined ? [attemptDirectory] : [attemptDirectory, successor]
     const process = await host.warmInspection(MODULE, isRunning ? [] : paths, isRunning ? paths : [])
     const late = () => new Error('the search for stray files has not finished')
     return (await within(process.run(search), SEARCH_MS, late).finally(() => process.kill())) as string[]

@@ -20,8 +20,6 @@ export interface ApplicationCommands {
 export interface CommandContext extends Pick<ObjectContext, 'peer' | 'group' | 'version' | 'directory' | 'log'> {
   /** Additional environment variables. */
   variables?: Record<string, string>
-  /** Work that shares the command's downtime. If it throws, the command is killed. */
-  meanwhile?(): void
 }
 
 export interface CommandOutcome {
@@ -61,12 +59,9 @@ export async function runDataCommand(
   commands: ApplicationCommands,
   context: CommandContext
 ): Promise<CommandOutcome> {
-  const { directory, log, meanwhile } = context
+  const { directory, log } = context
   const command = commands.application[name]
-  if (command === undefined) {
-    meanwhile?.()
-    return NOT_RUN
-  }
+  if (command === undefined) return NOT_RUN
   const { volumes = {} } = commands.application
   createStandIns(directory, volumes)
   // Adopted files are not the command's, and are left to the start, which refuses to hide them.
@@ -76,12 +71,6 @@ export async function runDataCommand(
   const environment = commandEnvironment(commands, context)
   const said = (line: string, stream: string): void => log(line, { stream })
   const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
-  try {
-    meanwhile?.()
-  } catch (error) {
-    await running.stop(0)
-    throw error
-  }
   const { code, killer, reason } = await running.ended
   if (killer !== null) await endBy(killer, reason)
   if (code !== 0) throw new Error(`"${name}" failed: ${reason}`)

@@ -8,7 +8,7 @@ import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../../
 import { inPlace } from '../../../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath } from '../../../base/files/byte-paths.ts'
 import { removeFile } from '../../../base/files/removed-trees.ts'
-import { isMissing, parentsOf, readInstalled } from '../../../library/program/installation-record.ts'
+import { isMissing, readInstalled } from '../../../library/program/installation-record.ts'
 import { isPythonCache } from '../../../library/program/python-caches.ts'
 import { codeOf } from './application.ts'
 import { checkMigrate, runDataCommand } from './application-commands.ts'
@@ -16,7 +16,7 @@ import { type MigrationRecord, readMigration, recordHop } from './application-re
 import { type ApplicationCode, FreshDirectory, type ServedFiles } from './fresh-directory.ts'
 import { isKept, isVacant, saveStrays } from './kept-files.ts'
 import { addMissing } from './parked-state.ts'
-import { StrayFinder, type Survey } from './stray-files.ts'
+import { StrayFinder, type Survey, withParents } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
 /**
@@ -62,7 +62,7 @@ class ApplicationRestore implements InPlaceTransform {
   /** Whether the restored code has written the kept state. */
   readonly #isOwnState: boolean
   readonly #isMigrateDue: boolean
-  #surveyed: { survey: Survey; strayPaths: Set<string>; undone: UndoneVersion } | undefined
+  #surveyed: { survey: Survey; written: Set<string>; undone: UndoneVersion } | undefined
 
   /** @throws Error if `migrate` certainly cannot start on this host */
   constructor(code: ApplicationCode, context: InPlaceContext, undoneDirectory: string, isRollback: boolean) {
@@ -87,20 +87,20 @@ class ApplicationRestore implements InPlaceTransform {
   }
 
   /** A kept state never changes, so one survey is enough. */
-  #survey(): { survey: Survey; strayPaths: Set<string>; undone: UndoneVersion } {
+  #survey(): { survey: Survey; written: Set<string>; undone: UndoneVersion } {
     if (this.#surveyed !== undefined) return this.#surveyed
     const survey = this.#finder.survey()
-    const strayPaths = new Set(survey.strays.map(shownPath).flatMap((path) => [path, ...parentsOf(path)]))
-    this.#surveyed = { survey, strayPaths, undone: readUndone(this.#undoneDirectory, this.#context.log) }
+    const written = withParents([...survey.strays, ...survey.carried])
+    this.#surveyed = { survey, written, undone: readUndone(this.#undoneDirectory, this.#context.log) }
     return this.#surveyed
   }
 
   isCopied(path: string): boolean {
     if (this.#fresh.mayHide(path) || this.#former.isCopied(path)) return true
     if (isKept(this.#paths, path) || this.#paths.containsData(path)) return true
-    const { survey, strayPaths } = this.#survey()
+    const { survey, written } = this.#survey()
     if (survey.intact.has(path)) return false
-    return strayPaths.has(path) || this.#comesBack(path)
+    return written.has(path) || this.#comesBack(path)
   }
 
   /** Whether an entry outside of the data returns to its place. The undone release may have been the first to list it as data. */
@@ -125,7 +125,7 @@ class ApplicationRestore implements InPlaceTransform {
     )
     await saveStrays(strays, this.#context)
     await this.#fresh.saveHidden()
-    this.#fresh.takeOver(this.#paths)
+    this.#fresh.takeOver(this.#paths, survey)
     await addMissing(this.#fresh.leftover, directory, (path) => this.#comesBack(path))
     this.#touch(generated)
     return await this.#migrate({ ...survey, scratch: dropped })

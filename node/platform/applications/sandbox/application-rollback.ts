@@ -13,13 +13,13 @@ import { bytePath, shownPath, systemPath } from '../../../base/files/byte-paths.
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { unpack } from '../../../library/program/installation.ts'
 import { listPaths } from '../../../library/program/installation-plan.ts'
-import { parentsOf, readRecord, statusOf } from '../../../library/program/installation-record.ts'
+import { readRecord, statusOf } from '../../../library/program/installation-record.ts'
 import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept, saveStrays } from './kept-files.ts'
 import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
-import { StrayFinder, type Survey } from './stray-files.ts'
+import { StrayFinder, type Survey, withParents } from './stray-files.ts'
 
 /** The version that a rollback restores. */
 export interface OlderCode {
@@ -46,9 +46,9 @@ export class ApplicationRollback implements InPlaceTransform {
   readonly #isRevertDue: boolean
   readonly #facts: RevertFacts
   readonly #finder: StrayFinder
-  /** Whether the copy needs only the data and the stray files. */
+  /** Whether the copy needs only the data, the carried files and the stray files. */
   readonly #omitsCode: boolean
-  /** The latest survey of the old directory, and its stray files with their parents. */
+  /** The latest survey of the old directory, and its stray and carried files with their parents. */
   #surveyed: { survey: Survey; copied: Set<string> } | undefined
   #isPrepared = false
 
@@ -96,7 +96,7 @@ export class ApplicationRollback implements InPlaceTransform {
 
   #survey(): { survey: Survey; copied: Set<string> } {
     const survey = this.#surveyWith(this.#finder)
-    const copied = new Set(survey.strays.map(shownPath).flatMap((path) => [path, ...parentsOf(path)]))
+    const copied = withParents([...survey.strays, ...survey.carried])
     this.#surveyed = { survey, copied }
     return this.#surveyed
   }
@@ -105,10 +105,10 @@ export class ApplicationRollback implements InPlaceTransform {
   #surveyWith(finder: StrayFinder): Survey {
     const survey = finder.survey()
     const volumes = { ...this.#newer.application.volumes, ...this.#older.code?.application.volumes }
-    const { scratch = [], hidden = [] } = Object.groupBy(survey.scratch, (path) =>
-      findVolume(path, volumes) === undefined ? 'scratch' : 'hidden'
-    )
-    return { ...survey, scratch, strays: [...survey.strays, ...hidden.map(bytePath)] }
+    const isHidden = (path: string): boolean => findVolume(shownPath(path), volumes) !== undefined
+    const scratch = survey.scratch.filter((path) => !isHidden(bytePath(path)))
+    const hidden = [...survey.scratch.map(bytePath), ...survey.carried].filter(isHidden)
+    return { ...survey, scratch, strays: [...survey.strays, ...hidden] }
   }
 
   async prepare(): Promise<void> {
@@ -131,7 +131,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const isCopied = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
     await saveStrays(survey.strays.filter(isCopied), this.#context)
     await this.#fresh.saveHidden()
-    this.#fresh.takeOver(this.#paths)
+    this.#fresh.takeOver(this.#paths, survey)
     const facts = this.#isRevertDue ? this.#withoutReverted() : this.#facts
     return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, facts)
   }

@@ -15,7 +15,7 @@ import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
 import { createTrialDirectories, findDoubt, tryMigrate } from './noop-migrate.ts'
 import { listColumns } from './sqlite-columns.ts'
-import { StrayFinder, type Survey, waitForDrafts } from './stray-files.ts'
+import { StrayFinder, type Survey, waitForDrafts, withParents } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
@@ -23,7 +23,7 @@ const RECHECK_MS = 5_000
 
 const GETS_FORMER_DATA = 'it may need files that are no longer in "data"'
 
-/** Installs a version on the data of any earlier version, and runs `migrate`. Only the data is copied. */
+/** Installs a version on the data of any earlier version, and runs `migrate`. Only the data and the carried files are copied. */
 export class ApplicationUpgrade implements InPlaceTransform {
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
@@ -33,6 +33,8 @@ export class ApplicationUpgrade implements InPlaceTransform {
   readonly #former: FormerData
   /** When the old directory was last found free of stray files, as a `performance.now` time. */
   #checkedAt: number | undefined
+  /** The latest survey of the old directory, and its carried files with their parents. */
+  #surveyed: { survey: Survey; copied: Set<string>; isLast: boolean } | undefined
 
   /** @throws Error if `migrate` certainly cannot start on this host */
   constructor(code: ApplicationCode, context: InPlaceContext) {
@@ -47,14 +49,24 @@ export class ApplicationUpgrade implements InPlaceTransform {
   }
 
   isCopied(path: string): boolean {
-    if (this.#fresh.mayHide(path)) return true
+    if (this.#fresh.mayHide(path) || this.#surveyed?.copied.has(path) === true) return true
     return isKept(this.#paths, path) || this.#paths.containsData(path) || this.#former.isCopied(path)
+  }
+
+  beforeLastCopy(): void {
+    this.#survey(true)
+  }
+
+  #survey(isLast = false): Survey {
+    const survey = this.#finder.survey()
+    this.#surveyed = { survey, copied: withParents(survey.carried), isLast }
+    return survey
   }
 
   /** @throws Refusal StrayFiles */
   async prepare(): Promise<void> {
     if (this.#checkedAt !== undefined && performance.now() - this.#checkedAt < RECHECK_MS) return
-    const survey = this.#finder.survey()
+    const survey = this.#survey()
     if (this.#code.application.migrate === undefined) this.#former.checkDropped(survey, false)
     await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
     if (this.#checkedAt === undefined) await checkNodeVersion(this.#code, this.#fresh.path)
@@ -70,7 +82,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
   }
 
   async tryMigrate(): Promise<MigrateTrial> {
-    this.#fresh.takeOver(this.#paths)
+    this.#fresh.takeOver(this.#paths, this.#surveyed?.survey ?? this.#survey())
     this.#former.lend(this.#fresh.leftover)
     if (this.#former.isLending) return { doubt: GETS_FORMER_DATA }
     return await tryMigrate(this.#code, { ...this.#context, version: this.#context.to })
@@ -89,31 +101,25 @@ export class ApplicationUpgrade implements InPlaceTransform {
   /** @throws Refusal StrayFiles */
   async run(trial?: MigrateTrial): Promise<InPlaceOutcome> {
     if (this.#checkedAt === undefined) await this.prepare()
-    await this.#fresh.saveHidden()
-    this.#fresh.takeOver(this.#paths)
     const { directory, original, from, reached = from, to, log, mayOverlap } = this.#context
+    const survey = this.#surveyed?.isLast === true ? this.#surveyed.survey : this.#survey()
+    if (mayOverlap !== true) this.#refuseStrays(this.#listLost(survey))
+    await this.#fresh.saveHidden()
+    this.#fresh.takeOver(this.#paths, survey)
     const { data, revert } = this.#code.application
     const columns = revert === undefined ? undefined : listColumns(directory, data, log)
     this.#former.lend(this.#fresh.leftover)
-    let survey: Survey | undefined
-    const meanwhile = (): void => {
-      survey = this.#finder.survey()
-      if (mayOverlap !== true) this.#refuseStrays(this.#listLost(survey))
-    }
-    const context = { ...this.#context, version: to, meanwhile }
+    const context = { ...this.#context, version: to }
     const isSkipped = trial !== undefined && this.#maySkipMigrate(trial)
-    if (isSkipped) {
-      createTrialDirectories(directory, trial)
-      meanwhile()
-    }
+    if (isSkipped) createTrialDirectories(directory, trial)
     const { isDataChanged, period } = isSkipped ? NOT_RUN : await runDataCommand('migrate', this.#code, context)
     // The old version may still be writing drafts. The peer searches its directory again after it has exited.
-    if (mayOverlap === true) await this.#refuseLastingStrays(survey!)
-    this.#former.checkDropped(survey!, isDataChanged)
+    if (mayOverlap === true) await this.#refuseLastingStrays(survey)
+    this.#former.checkDropped(survey, isDataChanged)
     this.#former.drop(this.#paths)
     const facts = recordHop(readMigration(original), [reached, to], isDataChanged, columns)
-    const dropsData = this.#former.listDropped(survey!).length > 0
-    return this.#fresh.finish(survey!, this.#paths, isDataChanged || dropsData, { ...facts, migrated: period })
+    const dropsData = this.#former.listDropped(survey).length > 0
+    return this.#fresh.finish(survey, this.#paths, isDataChanged || dropsData, { ...facts, migrated: period })
   }
 
   #listLost({ strays }: Survey): string[] {

@@ -22,7 +22,7 @@ import { type MigrationRecord, type RevertFacts, readMigration, writeMigration }
 import { CodeDirectory, findLentCode, type ShippedCode } from './code-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { KeptCaches } from './kept-caches.ts'
-import { createDataDirectories, moveData, saveStrays } from './kept-files.ts'
+import { createDataDirectories, moveCarried, moveData, saveStrays } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
 import { createStandIns, findHidden } from './volume-links.ts'
 
@@ -130,14 +130,15 @@ export class FreshDirectory {
   }
 
   /**
-   * Takes the place of the private copy, moves the data here, and adds the initial contents. In this order, a failure leaves no data
+   * Takes the place of the private copy, moves the data and the logs here, and adds the initial contents. In this order, a failure leaves no data
    * in the directory that the host takes back.
    */
-  takeOver(paths: ApplicationPaths): void {
+  takeOver(paths: ApplicationPaths, { carried }: Survey): void {
     const { original, directory, log } = this.#context
     move(directory, this.leftover)
     move(this.path, directory)
     moveData(this.leftover, directory, paths)
+    moveCarried(this.leftover, this.#context, carried)
     createDataDirectories(directory, this.#code.application.data)
     createStandIns(directory, this.#code.application.volumes)
     this.#received = placeInitialContents(directory, paths, readMigration(original), log, this.#installed)

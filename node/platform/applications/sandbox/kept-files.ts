@@ -44,6 +44,28 @@ export function moveData(from: string, to: string, paths: ApplicationPaths, belo
   syncNow(join(to, below))
 }
 
+/**
+ * Moves the carried files into a directory that holds a version's files, in place of any that the version ships. A file whose
+ * directory is a file or a symlink in that version is set aside.
+ * @param carried byte paths. The old version may have removed some of them since they were listed.
+ */
+export function moveCarried(from: string, { directory, log }: InPlaceContext, carried: readonly string[]): void {
+  const at = (root: string, path: string) => systemPath(`${bytePath(root)}/${path}`)
+  const savedIn = nextSavedDirectory(directory)
+  const changed = new Set<string>()
+  for (const path of carried.filter((one) => statusOf(at(from, one)) !== undefined)) {
+    const isBlocked = parentsOf(path).some((parent) => statusOf(at(directory, parent))?.isDirectory() === false)
+    const isAside = isBlocked || statusOf(at(directory, path))?.isDirectory() === true
+    const target = isAside ? `${savedIn}/${path}` : path
+    for (const parent of parentsOf(target).toReversed())
+      mkdirSync(at(directory, parent), { recursive: true, mode: statusOf(at(from, parent))?.mode ?? 0o700 })
+    move(at(from, path), at(directory, target))
+    for (const parent of [...parentsOf(target), '.']) changed.add(parent)
+    if (isAside) log(`${shownPath(path)} has no place in this version, and has been saved in ${savedIn}`)
+  }
+  for (const path of changed) syncNow(at(directory, path))
+}
+
 /** Whether a file can be added at a path. A shipped symlink may lead into the data, or out of the directory. */
 export function isVacant(directory: string, path: string): boolean {
   const isBlocked = parentsOf(path).some((parent) => statusOf(join(directory, parent))?.isDirectory() === false)

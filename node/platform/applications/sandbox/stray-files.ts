@@ -41,11 +41,17 @@ import { isKept } from './kept-files.ts'
 export interface Survey {
   /** The byte path of each stray file. */
   strays: string[]
-  /** The scratch files that the service has created or rewritten. */
+  /** The byte path of each log, or other file that the next version takes over although it is not data. */
+  carried: string[]
+  /** The other scratch files that the service has created or rewritten. */
   scratch: string[]
   /** The shipped files that are as they were shipped, with their modification times in milliseconds. */
   intact: Map<string, number>
 }
+
+/** Returns files and the directories that lead to them, as the copy of a state asks for them. @param files byte paths */
+export const withParents = (files: readonly string[]): Set<string> =>
+  new Set(files.map(shownPath).flatMap((path) => [path, ...parentsOf(path)]))
 
 /** The keys that decide where stray files should go. */
 export type StrayKeys = Pick<ApplicationFields, 'data' | 'volumes' | 'migrateOnce' | 'overlap'>
@@ -116,11 +122,12 @@ export class StrayFinder {
   }
 
   survey(): Survey {
-    const survey: Survey = { strays: [], scratch: [], intact: new Map(this.#parked) }
+    const survey: Survey = { strays: [], carried: [], scratch: [], intact: new Map(this.#parked) }
     this.#visit(bytePath(this.#directory), '', survey)
     const links = new Set(listVolumeLinks(this.#directory))
     const strays = survey.strays.filter((path) => !links.has(shownPath(path)))
-    return { ...survey, strays, scratch: survey.scratch.filter((path) => !links.has(path)) }
+    const carried = survey.carried.filter((path) => !links.has(shownPath(path)))
+    return { ...survey, strays, carried, scratch: survey.scratch.filter((path) => !links.has(path)) }
   }
 
   #visit(root: string, prefix: string, survey: Survey): void {
@@ -135,6 +142,7 @@ export class StrayFinder {
       else if (!entry.isFile() && !entry.isSymbolicLink()) continue
       else if (this.#noteIfIntact(path, survey)) continue
       else if (this.#mayHoldData(path)) survey.strays.push(bytes)
+      else if (this.#paths.isCarried(path)) survey.carried.push(bytes)
       else if (this.#paths.isScratch(path) || this.#paths.isGenerated(path)) survey.scratch.push(path)
       else survey.strays.push(bytes)
     }

@@ -30,14 +30,39 @@ describe('an application from a service file', function () {
       await site.install(await site.version({ 'a.py': '1', 'old/b.py': '1', gone: '1', kind: 'file' }, { data }))
       assert.equal(site.read()['var/media/'], '')
       const kept = { db: 'rows', 'db-journal': 'pages', 'var/media/x.log': 'upload' }
-      site.write({ ...kept, 'old/__pycache__/b.cpython-311.pyc': '', 'app.log': '', 'empty/': '' })
+      site.write({ ...kept, 'old/__pycache__/b.cpython-311.pyc': '', 'app.pid': '', 'empty/': '' })
       rmSync(join(site.live, 'gone'))
       const files = { 'a.py': '2', gone: '1', 'kind/c': 'directory' }
       const next = await site.version(files, { data: [...data, 'new/', 'deep/file.json'] })
       const outcome = await site.upgrade(next, () => site.write({ db: 'last rows' }))
       assert.deepEqual(site.read(), { ...files, ...kept, db: 'last rows', 'new/': '', 'deep/': '' })
       assert.deepEqual(outcome, { isDataChanged: false, replaced: [] })
-      assertSaid(/scratch files were dropped: app\.log$/m)
+      assertSaid(/scratch files were dropped: app\.pid$/m)
+    })
+
+    it('Y30: logs and the other files that nothing regenerates stay through a release, a rollback and a restore', async () => {
+      const first = await site.version({ a: '1', 'log/seed.log': 'shipped' }, { data })
+      await site.install(first)
+      const written = { 'payments.log': 'ann', 'log/seed.log': 'ann', 'orders.tmp': 'ann', '.bash_history': 'ls' }
+      site.write({ ...written, '.cache/old.log': '' })
+      chmodSync(join(site.live, 'log'), 0o700)
+      const late = { 'payments.log': 'ann bob', 'private/2030/late.log': 'bob' }
+      const second = await site.version({ a: '2' }, { data, migrate: shell('printf " migrated" >> payments.log') })
+      await site.upgrade(second, () => site.write(late))
+      const kept = { ...written, ...late, 'payments.log': 'ann bob migrated', 'var/media/': '' }
+      assert.deepEqual(site.read(), { a: '2', ...kept })
+      assert.equal(statSync(join(site.live, 'log')).mode & 0o777, 0o700)
+      await site.rollBack(second, first)
+      assert.deepEqual(site.read(), { a: '1', ...kept })
+      await site.restore(first, site.replaced[1]!)
+      assert.deepEqual(site.read(), { a: '1', ...kept })
+    })
+
+    it('Y30: a log is dropped if "scratch" lists it, and is set aside if the new version has no place for it', async () => {
+      await site.install(await site.version({ a: '1' }, { data: [] }))
+      site.write({ 'debug.log': 'noise', 'log/payments.log': 'ann' })
+      await site.upgrade(await site.version({ log: 'a program' }, { data: [], scratch: ['debug.log'] }))
+      assert.deepEqual(site.read(), { log: 'a program', '.upstart-saved/1/log/payments.log': 'ann' })
     })
 
     it('Y30: a rewritten shipped file halts before the stop, and keeps its contents once it is data', async () => {
@@ -146,7 +171,7 @@ describe('an application from a service file', function () {
           message: new RegExp(`written ${path}, which`)
         })
         await site.upgrade(await site.version({ a: '2' }, { data: [path] }))
-        assert.deepEqual(site.read(), { a: '2', [path]: 'data' })
+        assert.deepEqual(site.read(), { a: '2', 'logs/app.log.2026-01-01': '', [path]: 'data' })
       })
     }
 
@@ -213,7 +238,7 @@ describe('an application from a service file', function () {
     it('Y30: what is no longer listed as data halts, although it looks like a log, until "scratch" lists it', async () => {
       const first = await site.version({ a: '1' }, { data: ['events.log', 'tmp/uploads/'] })
       await site.install(first)
-      site.write({ 'events.log': 'orders', 'tmp/uploads/a': 'upload', 'app.log': '' })
+      site.write({ 'events.log': 'orders', 'tmp/uploads/a': 'upload', 'app.pid': '' })
       await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: [] })), {
         name: 'StrayFiles',
         message: /written events\.log, tmp\/uploads\/a, which/
@@ -416,7 +441,7 @@ describe('an application from a service file', function () {
         { data: ['db', 'media/'], migrate: shell('printf 2 >> db') }
       )
       await site.upgrade(second)
-      site.write({ 'media/x': 'upload', 'new/stray': 'unlisted', 'app.log': '' })
+      site.write({ 'media/x': 'upload', 'new/stray': 'unlisted', 'app.pid': '' })
       assert.equal((await site.rollBack(second, first)).isDataChanged, false)
       await site.install(first)
       const kept = { db: '12', 'media/x': 'upload', '.upstart-saved/1/new/stray': 'unlisted' }

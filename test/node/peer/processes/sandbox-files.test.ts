@@ -97,6 +97,31 @@ export default class { write() { try { writeFileSync('/db', 'x'); return 'writte
     assert.deepEqual(host.volatileFiles(), [])
   })
 
+  it('H9 /var/tmp lasts through the versions of an object, and neither another object nor a trial sees it', async () => {
+    const host = new ProcessHost({ directory: at('host'), sandbox: 'bwrap', varTmpDirectory: at('var-tmp') })
+    const append = async (attempt: number, more: object = {}): Promise<string> => {
+      const module = at('state', `${attempt}.mjs`)
+      const code = `import { appendFileSync, readFileSync } from 'node:fs'
+export default class { write() { appendFileSync('/var/tmp/a', '${attempt}'); return readFileSync('/var/tmp/a', 'utf8') } }`
+      writeFileSync(module, ROOT_MARK + code)
+      const link = {
+        ...links.register,
+        module,
+        interface: { methods: { write: { kind: 'mutator' as const } }, calls: {} }
+      }
+      const object = await host.warm({ ...place.plan(attempt, link), ...more }, new World())
+      await object.start()
+      object.serve()
+      return await caller(object)(1, 'write').finally(() => object.kill())
+    }
+    try {
+      const seen = [await append(1), await append(2, { isTrial: true }), await append(3, { object: 'other' })]
+      assert.deepEqual([...seen, await append(4)], ['1', '2', '3', '14'])
+    } finally {
+      await host.close()
+    }
+  })
+
   it('H9 temporary files and mounted files are not reported, and a report ends when its files are deleted', async () => {
     const { pid, run } = startShell()
     const watch = new RootWatch('Db', pid)

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { globSync, readdirSync, rmSync } from 'node:fs'
+import { globSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { createServer, request, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
@@ -46,7 +46,7 @@ async function serve(request, response) {
     response.writeHead(200, { 'content-type': 'text/event-stream' })
     return setInterval(() => response.write('data: ' + id + '\\n\\n'), 50)
   }
-  if (request.url.endsWith('slow')) await tell('slow')
+  if (request.url.endsWith('slow')) await tell('slow').then(() => fs.appendFileSync('slow.log', id + '\\n'))
   if (request.url.startsWith('/write')) fs.writeFileSync('upload.png', '')
   if (request.url === '/crash') process.kill(process.pid, 'SIGKILL')
   response.end(id)
@@ -201,6 +201,7 @@ describe('an application with "overlap"', function () {
     await deploying
     await until('the new worker runs', () => workerSteps().includes('work c'), BOUND_MS)
     await untilTidy()
+    assert.equal(readFileSync(site.at(`a/objects/Desk/${directories()[0]}/files/object/slow.log`), 'utf8'), `${old}\n`)
   })
 
   it('Y38: clients notice nothing of a version that does not start', async () => {
