@@ -140,6 +140,8 @@ export interface NextServer {
   hosts: Running['hosts']
   /** The older versions that members may be running. They are needed if the newest version is being replaced. */
   ways: readonly Way[]
+  /** What the running version says about downgrades. */
+  undo?: 'never' | 'while-mixed' | undefined
   /** The rollback that this version replaces because members refuse it, and whether the undone version had a migration. */
   refusedRollback?: { version: number; migrates: boolean }
 }
@@ -156,7 +158,10 @@ export function serverClasses(servers: readonly NextServer[]): GeneratedClasses 
   return { classes: complete.map(writeNextServer), sources: Object.assign({}, ...sources) }
 }
 
-function writeMigration({ recipe, refusedRollback }: NextServer): string {
+function writeMigration({ recipe, undo, refusedRollback }: NextServer): string {
+  if (refusedRollback === undefined && undo !== undefined)
+    return `${'unit' in recipe ? '' : MIGRATION_HINT}      // The previous version limited its rollback. Remove this line if the vendor supports a downgrade from this version.
+${formatFields({ undo }, OF_CLASS)}`
   if (refusedRollback === undefined)
     return `${'unit' in recipe ? '' : MIGRATION_HINT}      // Without "undo", a rollback starts the previous version on this version's data. If the vendor does not support downgrades, write:
       // undo: 'never',
@@ -172,7 +177,7 @@ const MIGRATION_HINT = `      // The data stays in place. If its format changes,
       // undo: { command: ['./migrate-back.sh'] },
 `
 
-/** Returns the next version of one server. The migration, `undo` and `finish` apply to a single upgrade, so they are not carried over. */
+/** Returns the next version of one server. The migrations and `finish` apply to a single upgrade, so they are not carried over. */
 function writeNextServer(server: NextServer): string {
   const { upgrade, recipe, hosts, ways } = server
   const { directory, command, environment, variables, files, exclude, start, stop, ports, halfClose, finish } = recipe

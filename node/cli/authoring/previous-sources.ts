@@ -14,6 +14,7 @@ import { placesOf } from '../../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { encodeModule, isCommandModule } from '../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
 import { listEditedFiles } from '../../authoring/pack/checks/edited-sources.ts'
 import { BANNER } from '../../authoring/pack/modules/build.ts'
@@ -193,6 +194,7 @@ export class PreviousSources {
     return {
       upgrade,
       recipe,
+      undo: decodeVersion(upgrade).server?.undo,
       hosts: hosts && { ...hosts, areGroups: true },
       ways: await this.#provideWays(running, paths)
     }

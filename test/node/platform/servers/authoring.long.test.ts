@@ -76,11 +76,16 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     assert.deepEqual(decodeVersion((await definitionOf(6)).classes[0]).server, { kind: 'server', leader: true })
     // Without a change, the generated sources would never be started.
     writeFileSync(at('v6/service/newer'), '')
+    writeFileSync(
+      at('v6/upgrade.ts'),
+      readFileSync(at('v6/upgrade.ts'), 'utf8').replace("// undo: 'never'", "undo: 'never'")
+    )
     await toy.upstart(toy.packLine(6))
     await toy.upstart('inject 6.upgrade')
     await cluster.allRun(6)
     await toy.upstart(`abort 6 ${toy.operator}`)
     await toy.upstart('init --running')
+    assert.equal(decodeVersion((await definitionOf(7)).classes[0]).server?.undo, 'never')
     assert.deepEqual((await toy.upstart(toy.packLine(7))).match(/^7.upgrade: version 7/)?.length, 1)
     await toy.upstart('inject 7.upgrade')
     await cluster.allRun(7)
