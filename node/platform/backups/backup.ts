@@ -18,6 +18,8 @@ import { removeTree } from '../../base/files/removed-trees.ts'
 import { withUnfinishedFile } from '../../base/files/temporary-directories.ts'
 import { PARTIAL } from '../../base/files/whole-file.ts'
 import { DatabaseTracker } from '../../base/sqlite/database-tracker.ts'
+import { filesOf } from '../../base/sqlite/object-state.ts'
+import { listVolumeLinks } from '../../library/program/volume-record.ts'
 import { checkPeerExists } from '../../peer/store/data-directory.ts'
 import type { StoredPeer } from '../../peer/store/stored-peer.ts'
 import { copyConfiguration } from './configuration-files.ts'
@@ -144,7 +146,13 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   return {
     ...{ format: 1, ...about, pauseMs, bytes, sharedBytes: earlier.sharedBytes },
     unjudged: doubts.unjudged,
-    notes: [...notes, ...code.notes, ...doubts.notes, ...(pauseMs === 0 ? [] : compared)],
+    notes: [
+      ...notes,
+      ...code.notes,
+      ...describeVolumes(data, about),
+      ...doubts.notes,
+      ...(pauseMs === 0 ? [] : compared)
+    ],
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }
@@ -232,6 +240,14 @@ function isRunByPeer(upgrade: ClassUpgrade | undefined): boolean {
   const facts = decodeVersion(upgrade)
   return facts?.server !== undefined && facts.unit === undefined
 }
+
+/** A peer never copies a volume (SPEC Y60), so the operator has to. */
+const describeVolumes = (data: string, { objects }: Pick<About, 'objects'>): string[] =>
+  Object.entries(objects).flatMap(([object, { attempt }]) =>
+    listVolumeLinks(filesOf(join(data, 'objects', object, String(attempt)), 'object')).map(
+      (path) => `the backup does not contain the volume ${path} of ${object}; back it up where it is stored`
+    )
+  )
 
 function describeObjects(store: StoredPeer, draft: string): About['objects'] {
   const versions: About['objects'] = {}

@@ -111,7 +111,8 @@ for (const sandbox of ['bwrap', 'none'])
 
     it('Y61: after a restore without it, the service is a problem until it is back', async () => {
       await fleet.stop('a')
-      await fleet.upstart('backup saved --data a')
+      const { notes } = await fleet.upstart('backup saved --data a')
+      assert.match(notes.join(), /does not contain the volume files of Shop/)
       assert.ok(![...walk(fleet.path('saved'))].some(({ name }) => name === 'photo'))
       await fleet.upstart('restore saved --data a --replace')
       renameSync(volume, `${volume}.away`)
