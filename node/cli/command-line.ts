@@ -131,7 +131,7 @@ function readCredentials({ ticket, identity }: { ticket?: string; identity?: str
 }
 
 const findSubcommand = (parent: Command, word: string): Command | undefined =>
-  parent.commands.find((one) => [one.name(), ...one.aliases(), definitionOf(one)?.formerName].includes(word))
+  parent.commands.find((one) => [one.name(), ...one.aliases()].includes(word))
 
 /** Finds the command in the arguments, such as `pack` or `root new`. Options may precede it. */
 function findCommand(args: readonly string[], program: Command): { name: string; command: Command } | undefined {
@@ -225,7 +225,7 @@ function checkArgument(command: Command, flag: string, value: string, isRepeated
 }
 
 /**
- * Rewrites a command line to the spelling that the commands declare (SPEC C82). Former names become the present ones, and an
+ * Rewrites a command line to the spelling that the commands declare (SPEC C82). Former flags become the present ones, and an
  * `ArgumentOption` becomes the first argument. The values of options and the words after `--` stay as they are.
  */
 export function respell(program: Command, args: readonly string[]): string[] {

@@ -21,9 +21,7 @@ export interface Invocation {
 export interface CommandDefinition<Options = never> {
   /** The words that select the command, such as `pack` or `root new`. */
   name: string
-  /** The name that earlier releases gave the command. It still works, but is shown nowhere. */
-  formerName?: string
-  /** Maps the flags of earlier releases, which likewise still work, to the present ones. */
+  /** Maps the flags of earlier releases, which still work, to the present ones. */
   formerFlags?: Readonly<Record<string, string>>
   /** A short description for the list of all commands. */
   summary: string

@@ -48,7 +48,7 @@ export function parseTable(name: string, written: string): TableRow[] {
     return null
   }
   try {
-    parse(firstRow + encloseSuffixes(text, separator), { ...CSV_OPTIONS, delimiter: separator, on_record: add })
+    parse(firstRow + text, { ...CSV_OPTIONS, delimiter: separator, on_record: add })
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
     const row = `row ${Number(error['records']) + Number(error['empty_lines'])}`
@@ -59,24 +59,10 @@ export function parseTable(name: string, written: string): TableRow[] {
   return rows
 }
 
-/** Spreadsheets and earlier releases read the cell `"Rex" shop` as `Rex shop`. The library needs it as `"Rex shop"`. */
-function encloseSuffixes(text: string, separator: string): string {
-  const ends = `${separator.replace(/[\\\]^-]/, '\\$&')}\\r\\n`
-  const quoted = new RegExp(`((?:^|[${ends}]) *"[^"]*(?:""[^"]*)*)"(?!")([^${ends}]*)`, 'g')
-  let result = ''
-  let copied = 0
-  for (const { 0: cell, 1: start, 2: suffix = '', index } of text.matchAll(quoted)) {
-    if (suffix === '') continue
-    result += `${text.slice(copied, index)}${start}${suffix.replaceAll('"', '""')}"`
-    copied = index + cell.length
-  }
-  return result + text.slice(copied)
-}
-
 /** Scores a separator by the most common number of cells per row, and by how many rows have it. Single cells are ignored. */
 function measureRegularity(text: string, separator: string): { separator: string; rows: number; width: number } {
   const options = { ...CSV_OPTIONS, delimiter: separator, to: SAMPLE.rows, skip_records_with_error: true }
-  const sample = encloseSuffixes(text.slice(0, SAMPLE.length), separator)
+  const sample = text.slice(0, SAMPLE.length)
   const wide = parse(sample, options).filter((cells) => cells.length > 1 && cells.some(Boolean))
   const [most = []] = [...Map.groupBy(wide, ({ length }) => length).values()].sort((a, b) => b.length - a.length)
   return { separator, rows: most.length, width: most[0]?.length ?? 0 }

@@ -18,7 +18,7 @@ import {
 } from '../options.ts'
 import type { CheckOptions } from './check.ts'
 import type { DevOptions } from './dev.ts'
-import type { WrittenOptions } from './init-names.ts'
+import type { WrittenOptions } from './init.ts'
 import type { PackOptions } from './pack.ts'
 import type { UndoOptions } from './undo.ts'
 
@@ -166,8 +166,6 @@ export const initCommand = defineCommand<WrittenOptions>({
           'generate this service (repeatable; default: Notes, or those of the directory); a path means --code',
           collect
         )
-        // This is not among the `formerFlags`, because its value is never taken for a path.
-        .addOption(new Option('--class <name>').argParser(collect).hideHelp())
         .option(
           '--app',
           'write upstart-service.yaml, so that "upstart deploy" releases the application in this directory'
@@ -213,8 +211,8 @@ export const initCommand = defineCommand<WrittenOptions>({
         .addOption(peerOption())
     ),
   run: async (written, [directory], { connect, terminal }) => {
-    const options = (await import('./init-names.ts')).separateNames(written, terminal)
-    return await (await import('./init.ts')).init({ connect, options, terminal }, directory)
+    const { init, separateNames } = await import('./init.ts')
+    return await init({ connect, options: separateNames(written), terminal }, directory)
   }
 })
 

@@ -41,7 +41,7 @@ import {
 } from './init-history.ts'
 import { findService, type Groundwork, type NextOptions, planNextVersion } from './init-next.ts'
 import { type DescribedServer, describeServer } from './init-server.ts'
-import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
+import { checkClassName, isClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
 import { undoSources } from './init-undo.ts'
 import { classesAfter, PreviousSources } from './previous-sources.ts'
 import { findNewestVersion, listServices, ServiceDirectories } from './service-directories.ts'
@@ -491,4 +491,18 @@ export async function init(run: InitRun<InitOptions>, named: string | undefined)
   if (options.parent === undefined) return await writeFirst(run, service)
   const directories = new ServiceDirectories(service, options.contextFile)
   return await write({ ...(await historyOfFiles(run, options.parent)), service, directories }, options)
+}
+
+export interface WrittenOptions extends Omit<InitOptions, 'class'> {
+  service?: string[]
+}
+
+/** A value that could be the name of a service is one, whichever directories exist (SPEC C82). */
+const isPath = (value: string): boolean => value.includes('/') || (!isClassName(value) && existsSync(value))
+
+/** Returns the options with the names of the services in `class`. A path among them means `--code`. */
+export function separateNames({ service = [], ...options }: WrittenOptions): InitOptions {
+  const code = options.code === undefined ? service.findLast(isPath) : undefined
+  const names = service.filter((value) => value !== code)
+  return { ...options, ...(names.length > 0 && { class: names }), ...(code !== undefined && { code }) }
 }

@@ -139,7 +139,6 @@ export const renewCommand = defineCommand<RenewOptions>({
 export const deployCommand = defineCommand<DeployOptions>({
   name: 'deploy',
   heartbeat: 'always',
-  formerFlags: { '--class': '--service' },
   summary: 'release the next version of a service',
   description:
     'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow, unless their setting may-be-off allows that',

@@ -2,7 +2,7 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import {
   inspectManaged,
   type ManageOptions,
@@ -19,7 +19,7 @@ import { changeMembers } from '../members/roster-change.ts'
 import { HostAdmission } from './host-admission.ts'
 import { assignGroups } from './host-groups.ts'
 import { awaitListeners, checkListeners } from './host-listeners.ts'
-import { applySettings, changeSettings } from './host-set.ts'
+import { applySettings } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
 import { noteMissingSecrets } from './missing-secrets.ts'
@@ -34,33 +34,7 @@ interface Candidate extends SshHost {
   listed: FleetHost | undefined
 }
 
-/** The options that concern the installation on a host. */
-const OF_HOSTS = ['address', 'archive', 'group', 'manage'] as const
-
-/** Earlier releases had no `host set`, so this command still does that work if it has settings and nothing to install. */
-async function onlyChangeSettings(setup: HostSetup, names: readonly string[], options: AddOptions): Promise<Answer> {
-  const { context } = setup
-  const installs = options.set === undefined || OF_HOSTS.some((name) => options[name] !== undefined)
-  if (context.isPractice && installs) {
-    const peers = context.hosts.map(({ name }) => name).join(', ')
-    throw new Refusal('Usage', `${context.name} is a practice fleet, whose peers are ${peers}`, {
-      fix: [
-        option('repair', 'for real hosts', step('create a fleet without --local in another directory')),
-        option('repair', 'to change a setting', step('run', upstart`host set FLAG=VALUE`))
-      ]
-    })
-  }
-  if (parseManaged(options).length > 0)
-    throw new Refusal('Usage', '--manage gives a peer control over a unit, so it needs the hosts', {
-      fix: 'list their ssh destinations, also for hosts that are in the fleet already'
-    })
-  if (options.set === undefined || options.address !== undefined)
-    throw new Refusal('Usage', 'no host was specified', {
-      fix: advise('repair', 'pass its ssh destination', upstart`host add USER@HOST`)
-    })
-  const answer = await changeSettings(setup, names)
-  return { ...answer, json: { ...answer.json, waiting: [] } }
-}
+const CHANGE_SETTING = option('repair', 'to change a setting', step('run', upstart`host set FLAG=VALUE`))
 
 export async function addHosts(
   invocation: Invocation,
@@ -69,7 +43,22 @@ export async function addHosts(
 ): Promise<Answer> {
   const setup = await HostSetup.create(invocation, options)
   const { context, steps, settings } = setup
-  if (context.isPractice || destinations.length === 0) return await onlyChangeSettings(setup, destinations, options)
+  if (context.isPractice) {
+    const peers = context.hosts.map(({ name }) => name).join(', ')
+    throw new Refusal('Usage', `${context.name} is a practice fleet, whose peers are ${peers}`, {
+      fix: [
+        option('repair', 'for real hosts', step('create a fleet without --local in another directory')),
+        CHANGE_SETTING
+      ]
+    })
+  }
+  if (destinations.length === 0)
+    throw new Refusal('Usage', 'no host was specified', {
+      fix: [
+        option('repair', 'to add a host', step('pass its ssh destination', upstart`host add USER@HOST`)),
+        CHANGE_SETTING
+      ]
+    })
   const units = parseManaged(options)
   if (context.hosts.some(({ ssh }) => ssh === undefined))
     throw new Refusal('Usage', `${context.name} is a practice fleet, so other hosts cannot reach its peers`, {

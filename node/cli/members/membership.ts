@@ -353,7 +353,6 @@ export const leaveCommand = defineStatement<LeaveOptions>({
 
 export const admitCommand = defineCommand<AdmitOptions>({
   name: 'admit',
-  formerFlags: { '--class': '--service' },
   summary: 'issue a ticket for a peer or an operator',
   description: 'issue the ticket that a peer or an operator needs in a private fleet',
   examples: {

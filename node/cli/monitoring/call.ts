@@ -108,7 +108,6 @@ function version(text: string): number {
 export const callCommand = defineCommand<CallOptions>({
   name: 'call',
   printsData: true,
-  formerFlags: { '--to': '--host' },
   summary: 'call a method of a service',
   description: 'call a method of a service; if the output is a file or a pipe, the raw result is written',
   examples: {

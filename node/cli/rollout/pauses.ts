@@ -284,7 +284,6 @@ export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
 
 export const unholdCommand = defineStatement({
   name: 'unhold',
-  formerName: 'release',
   summary: 'end a hold',
   description: 'end a hold',
   examples: { 'unhold SCVe2Xo --sign operator': 'end the hold on this peer' },

@@ -7,7 +7,6 @@ import type { RestartOptions } from './restart.ts'
 export const restartCommand = defineCommand<RestartOptions>({
   name: 'restart',
   heartbeat: 'without JSON',
-  formerFlags: { '--node': '--host' },
   summary: 'restart or reload a service, one member at a time',
   description:
     'restart a service on all its peers, one at a time and the leader last, without a new version. Exit codes: 0 done, 1 failed, 5 waits for you, 6 time is over',

@@ -201,7 +201,6 @@ export const acceptCommand = defineStatement<AcceptOptions>({
 
 export const retryCommand = defineStatement<RetryOptions>({
   name: 'retry',
-  formerFlags: { '--node': '--host' },
   summary: 'try a failed upgrade again',
   description: 'retry an upgrade on the peers on which it failed, or let it go on although a route fails',
   examples: {
@@ -232,7 +231,6 @@ export const retryCommand = defineStatement<RetryOptions>({
 
 export const migrateAgainCommand = defineStatement<StatementOptions & { host?: string }>({
   name: 'migrate-again',
-  formerFlags: { '--node': '--host' },
   summary: 'run "migrateOnce" again',
   description:
     'run the "migrateOnce" of a release again, after it has failed or its outcome is unknown; check first that no migration is running in the database',

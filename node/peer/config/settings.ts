@@ -36,7 +36,7 @@ export interface FieldHelp {
   otherwise?: string
   /** The name of the flag. @default the field name in kebab case, without its unit suffix */
   flag?: string
-  /** The flag of a list in earlier releases. It and its variable still work, but are shown nowhere. */
+  /** The flag of a list in earlier releases. Stored units and environment files may have it or its variable, so both still work. */
   formerFlag?: string
   /** The environment variable that `upstart` uses for the same value. The peer uses it only if no other source sets the value. */
   shared?: string

@@ -159,7 +159,6 @@ describe('the help of upstart', function () {
   it('help shows a subcommand, and a command by its other name', async () => {
     assert.match(await help('host', 'add'), /^Usage: upstart host add /)
     assert.match(await help('rollback'), /^Usage: upstart undo\|rollback /)
-    assert.match(await help('release'), /^Usage: upstart unhold /)
     assert.match(await help('host', 'ad'), /unknown command 'ad'/)
   })
 

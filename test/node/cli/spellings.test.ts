@@ -1,13 +1,11 @@
-/** Tests that users are shown one spelling for each thing, and that the spellings of earlier releases keep their meaning. */
+/** Tests that users are shown one spelling for each thing, and what the options for hosts and services mean. */
 
 import assert from 'node:assert/strict'
 import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { selectService } from '../../../node/cli/applications/secrets/secrets-input.ts'
-import { separateNames, type WrittenOptions } from '../../../node/cli/authoring/init-names.ts'
 import { commandsOf } from '../../../node/cli/command.ts'
 import { programOf, respell } from '../../../node/cli/command-line.ts'
-import { processTerminal } from '../../../node/cli/command-output.ts'
 import { FleetContext } from '../../../node/cli/context/context-file.ts'
 import { readConfiguration, usage } from '../../../node/peer/config/configuration-loader.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -50,26 +48,19 @@ describe('the spellings that users are shown (SPEC C82)', () => {
       const lines = readFileSync(join(ROOT, path), 'utf8').split('\n')
       return lines.filter((line) => FORMER.test(line) && !line.startsWith('  formerFlags: ')).map(() => path)
     })
-    // `init` declares `--class`, and advises it if a directory has the name of the service.
-    assert.deepEqual(found.sort(), ['node/cli/authoring/authoring-commands.ts', 'node/cli/authoring/init-names.ts'])
+    assert.deepEqual(found, [])
   })
 })
 
 describe('the spellings that users may write (SPEC C82)', () => {
-  it('C82: a former spelling, or an option in place of an argument, is the same command', () => {
+  it('C82: an option in place of an argument is the same command', () => {
     for (const [written, declared] of Object.entries({
-      'pause 2 --node a --class=Cart': 'pause 2 --host a --service=Cart',
-      'retry 2 --node a': 'retry 2 --host a',
-      'migrate-again 2 --node=a': 'migrate-again 2 --host=a',
-      'restart --force --node a --service Cart': 'restart Cart --force --host a',
-      'call get release --service Cart --at 1 --to a': 'call Cart get release --at 1 --host a',
-      'deploy release --class Cart': 'deploy release --service Cart',
-      'admit a --class Cart --service Mail': 'admit a --service Cart --service Mail',
-      '--context release release a': '--context release unhold a',
+      'restart --force --host a --service Cart': 'restart Cart --force --host a',
+      'call get release --service Cart --at 1 --host=a': 'call Cart get release --at 1 --host=a',
       'host replace new --host old': 'host replace old new',
       'host reboot --host a --host=b': 'host reboot a b',
       'run --host a --service Cart -- ls --service x': 'run Cart --host a -- ls --service x',
-      'pause --note --node -o --class': 'pause --note --node -o --class'
+      'pause --note --service -o --host': 'pause --note --service -o --host'
     })) {
       assert.equal(respelled(written), declared)
       assert.equal(findParseError(declared.split(' '), 'host'), undefined, declared)
@@ -116,47 +107,25 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
     writeFileSync(context.path(join(directory, name)), text)
   }
 
-  it('C82: init takes a directory for the code of a service, and any other word for its name', async () => {
+  it('C82: init takes a path for the code of a service, and a valid name for its name', async () => {
     write('Blog', 'server.js', '')
+    write('notes', 'server.js', '')
     mkdirSync(context.path('Cart'))
     const existing = '--command ./server.js --port 8123 --writes nothing --one'
     for (const [line, name, copiesCode] of [
       ['Cart --service Cart', 'Cart', false],
       ['a --service Cart', 'Cart', false],
-      ['b --class Blog', 'Blog', false],
+      ['b --service Blog', 'Blog', false],
       ['c --replicated --service Blog', 'Blog', false],
-      [`d --service Blog ${existing}`, 'Blog', true],
-      [`e --service Blog --class News ${existing}`, 'News', true],
+      [`d --service ./Blog ${existing}`, 'Blog', true],
+      [`e --service notes --service News ${existing}`, 'News', true],
       [`f --code Blog --service Blog ${existing}`, 'Blog', true],
       ['--app --one --service Blog', 'Blog', false]
     ] as const) {
       const { classes, files } = await context.upstart(`init ${line} --context none`)
       assert.deepEqual([classes, files.includes('service')], [[name], copiesCode], line)
     }
-    const { error } = await inProcess(context.directory, ['init', 'g', '--service', 'Blog'], 'upstart')
-    assert.match(error, /Blog is a directory.*--class Blog/)
-    assert.match((await context.upstart(`init g --service blgo ${existing}`, 2)).error.message, /no such directory/)
-  })
-
-  it('C82: the advice for a next version names a service whatever directories exist, and former lines keep their path', () => {
-    write('Blog', 'server.js', '')
-    const rows: [WrittenOptions, string[] | undefined, string | undefined][] = [
-      [{ service: ['Blog'], running: true }, ['Blog'], undefined],
-      [{ service: ['Mail'], class: ['Blog'], running: true }, ['Blog', 'Mail'], undefined],
-      [{ service: ['Blog'], running: true, port: 1 }, undefined, 'Blog'],
-      [{ service: ['Missing'], class: ['News'] }, ['News'], 'Missing'],
-      [{ service: ['.'], running: true }, undefined, '.']
-    ]
-    const before = process.cwd()
-    process.chdir(context.directory)
-    try {
-      for (const [written, ...expected] of rows) {
-        const options = separateNames(written, { ...processTerminal, error: () => undefined })
-        assert.deepEqual([options.class, options.code], expected, JSON.stringify(written))
-      }
-    } finally {
-      process.chdir(before)
-    }
+    assert.match((await context.upstart(`init g --service ./blgo ${existing}`, 2)).error.message, /no such directory/)
   })
 
   it('C82: secrets takes a path before a name', async () => {
@@ -173,7 +142,7 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
     }
   })
 
-  it('C82: commands that ask any peer ask only the named host, and former spellings sign the same', async () => {
+  it('C82: commands that ask any peer ask only the named host, and a pause can name a host or a service', async () => {
     const fleet = new FakeFleet()
     fleet.trust = openTrust(readFileSync(context.path('.upstart/root.json')))
     const hosts = ['a', 'b'].map((name, at) => ({
@@ -195,10 +164,9 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
     for (const line of ['status --host c', 'doctor --host b --data d', `status --host b --peer ${hosts[0]!.address}`])
       assert.equal((await run(line)).error.name, 'Usage', line)
     const peer = MEMBERS[1]!
-    for (const line of [`pause --node ${peer} --class IntSet`, `pause --host ${peer} --service IntSet`])
-      assert.deepEqual((await run(line)).statement.of, { peer, class: 'IntSet' })
+    assert.deepEqual((await run(`pause --host ${peer} --service IntSet`)).statement.of, { peer, class: 'IntSet' })
     const hold = Object.assign(fleet.status.pauses[0]!, { of: { peer } })
-    for (const name of ['release', 'unhold']) assert.equal((await run(`${name} ${peer}`)).statement.lifts, hold.hash)
+    assert.equal((await run(`unhold ${peer}`)).statement.lifts, hold.hash)
     const ofService = { ...hold, hash: 'e'.repeat(64), of: { class: 'IntSet' } }
     fleet.status.pauses = [hold, ofService]
     assert.equal((await run(`resume --host ${peer}`)).statement.lifts, hold.hash)

@@ -136,8 +136,7 @@ export class Operator {
     const isDrafted = async (...flags: string[]): Promise<boolean> =>
       (await this.#site.draft([SERVICE_DIRECTORY, '--running', ...flags], { [service]: code })).code === 0
     // The replacement of an aborted version must also contain the services of that version.
-    // The fleet may run a checkout of an earlier release, which knows only this spelling.
-    return (await isDrafted('--class', service)) || (await isDrafted())
+    return (await isDrafted('--service', service)) || (await isDrafted())
   }
 
   async #deploy({ service, code, replaces, undoesOnFailure, isAwaited }: StepOf<'deploy'>): Promise<void> {

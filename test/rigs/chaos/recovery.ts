@@ -53,7 +53,7 @@ export class FleetRecovery implements Recovery {
       if (deploys === MAX_DEPLOYS)
         return { law: 4, kind: 'no deploy', text: 'the status has no problem, but a good version cannot be deployed' }
       // The fleet may run a checkout of an earlier release, which knows only this spelling.
-      const flags = [SERVICE_DIRECTORY, '--running', ...[...due].flatMap((service) => ['--class', service])]
+      const flags = [SERVICE_DIRECTORY, '--running', ...[...due].flatMap((service) => ['--service', service])]
       if ((await site.draft(flags, {}, { isCorrected: true })).code === 0)
         await site.deploy(SERVICE_DIRECTORY, ...NO_WAIT)
     }

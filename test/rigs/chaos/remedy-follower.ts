@@ -5,7 +5,7 @@ import type { DescribedProblem } from '../../../node/peer/status/problems/proble
 import type { Status } from '../../../node/peer/status/report/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import { withPrintedCommands } from '../swarm/printed-advice.ts'
-import { isHostFlag, RemedyChooser } from '../swarm/remedy-chooser.ts'
+import { RemedyChooser } from '../swarm/remedy-chooser.ts'
 import { isCorrection } from './author.ts'
 import { configurationOf, type Host, isUp } from './hosts.ts'
 import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
@@ -87,7 +87,7 @@ export class RemedyFollower {
     if (name === 'rescue' && (flags.includes('--use-copy') || flags.includes('--discard')))
       for (const client of (places ?? []).flatMap((host) => this.#site.clientsOf(host)))
         if (client.service === flags[0]) client.forget(() => true)
-    const only = flags.some(isHostFlag) ? flags[flags.findIndex(isHostFlag) + 1]! : ''
+    const only = flags.includes('--host') ? flags[flags.indexOf('--host') + 1]! : ''
     const named = hosts.members.filter((host) => host.name === only || host.peer.endsWith(only))
     const forced = stops && flags.includes('--force') ? (places ?? named) : []
     const limit = forced.length > 0 ? FORCED_LIMIT : stops || flags.includes('--wait') ? LIMIT : []

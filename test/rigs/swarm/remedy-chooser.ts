@@ -9,9 +9,6 @@ const MAX_TRIES = 2
 /** These commands change nothing in the fleet. */
 export const PASSIVE: ReadonlySet<string> = new Set(['init', 'logs', 'explain', 'findings', 'status', 'wait'])
 
-/** A checkout of an earlier release advises `--node`. */
-export const isHostFlag = (word: string): boolean => word === '--host' || word === '--node'
-
 export function isUsefulInSimulator({ action, steps }: RemedyOption): boolean {
   // No version loses data on purpose.
   if (action === 'accept') return false
@@ -40,7 +37,7 @@ export class RemedyChooser {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         const tries = this.#tries.get(key) ?? 0
         // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.some(isHostFlag))
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--host'))
         const sort = `${problem.kind} ${option.action} ${isForOneMember}`
         const usualRank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
         const rank = problem.kind === this.#urgentKind ? -1 : usualRank

@@ -60,9 +60,9 @@ describe('a matrix of round trips', () => {
   ] as const)
     it(`is refused with ${message.source}`, () => assert.throws(() => matrix(text), { name: 'Malformed', message }))
 
-  it('may have text after a closing quote, which release 0.8.0 read', () => {
-    const latencies = matrix('"Ping" of March\n,"eu" west,"us,"1\n"eu west","2" ms,4\n"us,1",4,"0"')
-    assert.deepEqual(latencies, { 'eu west': { 'eu west': 1, 'us,1': 2 }, 'us,1': { 'eu west': 2 } })
+  it('is refused if a cell has text after its closing quote', () => {
+    const message = /row 2: a cell goes on after its closing quote/
+    assert.throws(() => matrix(',eu,us\n"eu" west,2,4\nus,4,0'), { name: 'Malformed', message })
   })
 
   it('may be a triangle, of which a scenario uses a part', () => {

@@ -149,7 +149,7 @@ export default class IntSet extends Former { start() { throw new Error('no data'
       replaces: 2
     })
     assert.equal(first.status().head.hash, short.hash, 'whoever undoes it makes the same upgrade')
-    await upstart(`release ${second.id} --sign root`)
+    await upstart(`unhold ${second.id} --sign root`)
     const waited = JSON.parse(await upstart('wait 3 --for 60s --interval 50ms --json'))
     assert.partialDeepStrictEqual(waited, { outcome: 'done', version: 3, done: 2, of: 2 })
 

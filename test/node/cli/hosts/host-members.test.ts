@@ -103,7 +103,7 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
   })
   afterEach(() => context.close())
 
-  it('C82: host set configures the same hosts as "host add --set", and signs nothing', async () => {
+  it('C82: host set configures the named hosts or all, and signs nothing', async () => {
     await begin('abc')
     let configured: unknown[]
     stub(HostSetup.prototype, {
@@ -113,16 +113,13 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     })
     for (const [line, names] of Object.entries({
       'host set service=Cart relay=false': 'abc',
-      'host add --set class=Cart --set no-relay': 'abc',
       'host set b c service=Cart relay=false': 'bc',
-      'host set service=Cart --host b relay=false --host=c': 'bc',
-      'host add b c --set class=Cart --set relay=false': 'bc'
+      'host set service=Cart --host b relay=false --host=c': 'bc'
     })) {
       configured = []
-      const { code, out, json } = await run(line)
+      const { code, out } = await run(line)
       const expected = [...names].map((name) => [name, { classes: ['Cart'], relay: false }])
       assert.deepEqual([code, configured.sort(), received], [0, expected, []], out)
-      assert.deepEqual(json.waiting, line.startsWith('host add') ? [] : undefined)
     }
     assert.equal((await run('host set b name=d')).code, 0)
     const { hosts } = await FleetContext.read(context.path('upstart-fleet.yaml'))

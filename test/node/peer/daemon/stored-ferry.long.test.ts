@@ -56,7 +56,7 @@ for (const name of releasesSince('0.10.0-6dd32237'))
       await ferry.run('retry', String(failedAdapter), ...SIGN)
       const isUpgraded = ({ objects }: any): boolean => objects.Gate.serving && objects.Gate.version === failedAdapter
       await ferry.untilStatus('b', 'b runs the new Gate', isUpgraded)
-      assert.equal((await ferry.runAt('b', 'call', 'Gate', 'passengers', '--at', '2', '--to', 'b')).result, 1)
+      assert.equal((await ferry.runAt('b', 'call', 'Gate', 'passengers', '--at', '2', '--host', 'b')).result, 1)
     })
 
     it('S69: the correction goes first to the broken host, and the other host waits for it', async () => {

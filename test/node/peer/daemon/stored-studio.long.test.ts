@@ -103,7 +103,7 @@ for (const name of releasesSince('0.6.0-5b01b704'))
 
     it('L31: carries out the stored order to restore data when the hold ends', async () => {
       await studio.untilResponds('b', 'Diary', 'entries', 'first on b\nsecond on b')
-      await studio.run('release', 'b', '--sign', 'me')
+      await studio.run('unhold', 'b', '--sign', 'me')
       await studio.untilEdition('Diary', 'first', 'b')
       assert.equal(await studio.ask('b', 'Diary', 'entries'), 'first on b')
       const listGivenUp = () => readAll('b/previous/Diary/*-given-up-*/files/object/store/entries')
