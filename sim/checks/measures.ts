@@ -18,7 +18,7 @@ export const NEVER = Number.MAX_SAFE_INTEGER
 
 export interface Percentiles {
   p50: number
-  p95?: number
+  p95: number
   p99: number
   p9999: number
   max: number
@@ -28,8 +28,8 @@ export interface Percentiles {
 export interface Reached extends Percentiles {
   peers: number
   /** How many peers should have reached the stage but did not, and the time of the last one that did. */
-  missing?: number
-  lastMs?: number
+  missing: number
+  lastMs: number
 }
 
 const DOWN_PHASES: readonly PhaseName[] = ['draining', 'transforming', 'proving', 'activating', 'returning']

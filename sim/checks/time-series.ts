@@ -17,11 +17,11 @@ export interface Point {
   bytes: number
   calls: number
   failed: number
-  finished?: number
-  disallowed?: number
+  finished: number
+  disallowed: number
   /** Running totals of the calls that past and future adapters have served. */
-  past?: number
-  future?: number
+  past: number
+  future: number
   /** The number of peers that are not serving, for any reason. */
   down: number
   /** The number of peers that a partition separates from the largest part of the fleet. */

@@ -201,7 +201,7 @@ const downLine = (name: string, points: readonly Point[]): Line =>
     'mostDown'
   )
 
-const finished = (point: Point): number => point.finished ?? point.calls
+const finished = (point: Point): number => point.finished
 
 /** Draws which share of the calls that finished in each interval a running total has counted. */
 function shareOfCalls(
@@ -232,7 +232,7 @@ function service(points: readonly Point[]): Plot {
 
 /** Joins the intervals in which adapters served. The times before and after stay apart, so that they do not dilute a short roll-out. */
 function joinAdapterIntervals(points: readonly Point[]): Point[] {
-  const adapted = points.map(({ past = 0, future = 0 }) => past + future)
+  const adapted = points.map(({ past, future }) => past + future)
   const period = points.slice(adapted.lastIndexOf(adapted[0]!), adapted.indexOf(adapted.at(-1)!) + 1)
   if (period.length === 0) return [...points]
   const calls = finished(period.at(-1)!) - finished(period[0]!)
@@ -242,7 +242,7 @@ function joinAdapterIntervals(points: readonly Point[]): Point[] {
 
 /** The plot is empty if no adapter has served a call. */
 function adapters(points: readonly Point[]): Plot {
-  const { past = 0, future = 0 } = points.at(-1)!
+  const { past, future } = points.at(-1)!
   const kinds = past + future === 0 ? [] : (['past', 'future'] as const)
   return {
     name: 'adapters',

@@ -340,7 +340,7 @@ export function roundMsOf(scenario: Scenario): number {
   return meanDelayMs(scenario) + jitterMs / 2 + passMs
 }
 
-const inRounds = ({ p50, p95 = 0, p99, p9999, max }: Percentiles, roundMs: number): Percentiles => {
+const inRounds = ({ p50, p95, p99, p9999, max }: Percentiles, roundMs: number): Percentiles => {
   const rounds = (ms: number) => (ms === NEVER ? NEVER : roundTo(ms / roundMs, 1))
   return { p50: rounds(p50), p95: rounds(p95), p99: rounds(p99), p9999: rounds(p9999), max: rounds(max) }
 }

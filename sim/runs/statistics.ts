@@ -41,7 +41,7 @@ const stayedUpTime =
 
 /** Returns the bad version that the largest number of peers tried. */
 const worstVersion = ({ versions }: Outcome) =>
-  versions?.filter(({ isBad }) => isBad).toSorted((one, other) => other.tried - one.tried)[0]
+  versions.filter(({ isBad }) => isBad).toSorted((one, other) => other.tried - one.tried)[0]
 
 /** The measures that tables show, by name. NaN means that a value was not measured. */
 export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = {
@@ -62,25 +62,24 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   endedAtMs: (one) => one.endedAtMs,
   'availability.calls': (one) => one.availability.calls,
   'availability.failed': (one) => one.availability.failed,
-  'availability.refused': (one) => one.availability.refused ?? Number.NaN,
+  'availability.refused': (one) => one.availability.refused,
   'availability.disallowed': (one) => one.availability.disallowed,
   'availability.simulated': (one) => one.availability.simulated,
   'availability.waited': (one) => one.availability.waited,
   'availability.longestMs': (one) => one.availability.longestMs,
   'availability.groupDownMax': (one) => one.availability.groupDownMax,
-  'availability.served.calls': ({ availability: { calls, served } }) =>
-    calls === 0 ? Number.NaN : (served?.calls ?? Number.NaN),
-  'availability.served.time': (one) => one.availability.served?.time ?? Number.NaN,
+  'availability.served.calls': ({ availability: { calls, served } }) => (calls === 0 ? Number.NaN : served.calls),
+  'availability.served.time': (one) => one.availability.served.time,
   'availability.longestOutageMs': (one) => one.availability.longestOutageMs ?? Number.NaN,
-  'mostDown.peers': (one) => one.mostDown?.peers ?? Number.NaN,
-  'mostDown.ofGroup': (one) => one.mostDown?.ofGroup?.members ?? Number.NaN,
+  'mostDown.peers': (one) => one.mostDown.peers,
+  'mostDown.ofGroup': (one) => one.mostDown.ofGroup?.members ?? Number.NaN,
   'badVersion.tried': (one) => worstVersion(one)?.tried ?? Number.NaN,
   'badVersion.canaries': (one) => worstVersion(one)?.canaries ?? Number.NaN,
   'sites.peakBytesPerSecond': ({ sites }) =>
     sites?.busiest[0] === undefined ? Number.NaN : peakRate(sites.busiest[0]),
   'sites.source.sentBytes': ({ sites }) => sites?.source?.sentBytes ?? Number.NaN,
-  'load.highest': (one) => one.load?.highest ?? Number.NaN,
-  'load.aboveMs': (one) => one.load?.aboveMs ?? Number.NaN,
+  'load.highest': (one) => one.load.highest,
+  'load.aboveMs': (one) => one.load.aboveMs ?? Number.NaN,
   'messages.perPeer': (one) => one.messages.perPeer,
   'messages.bytesPerPeer': (one) => one.messages.bytesPerPeer,
   cost: (one) => one.cost ?? Number.NaN,
@@ -89,11 +88,11 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   events: (one) => one.events,
   stuck: (one) => one.stuck.peers,
   // These are also the columns of runs.csv, so a new measure goes to the end.
-  'availability.past': (one) => one.availability.past ?? Number.NaN,
-  'availability.future': (one) => one.availability.future ?? Number.NaN,
+  'availability.past': (one) => one.availability.past,
+  'availability.future': (one) => one.availability.future,
   'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
-  'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
-  'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls,
+  'adapters.past': ({ availability }) => availability.past / availability.calls,
+  'adapters.future': ({ availability }) => availability.future / availability.calls,
   'rollout.bytesPerPeer': ({ upgraded, rollout }) =>
     upgraded.peers === 0 ? Number.NaN : (rollout?.bytesPerPeer ?? Number.NaN),
   'stayedUp.peers': ({ stayedUp }) => stayedUp?.peers ?? Number.NaN,
@@ -127,7 +126,7 @@ export function describeEnds(outcomes: readonly Outcome[]): string {
 /** Scripts expect the share of successful calls in every JSON summary, where it is 1 without any calls. */
 const SUMMARIZED: typeof MEASURES = {
   ...MEASURES,
-  'availability.served.calls': (one) => one.availability.served?.calls ?? Number.NaN
+  'availability.served.calls': (one) => one.availability.served.calls
 }
 
 /** Returns one summary per variant, in the order in which the variants first appear. */

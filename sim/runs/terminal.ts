@@ -15,7 +15,7 @@ import { numberOf } from './version-numbers.ts'
 export function formatResult(outcome: Outcome): string {
   const { peers } = outcome
   const upgraded = outcome.upgraded
-  const { version } = outcome.versions?.at(-1) ?? {}
+  const { version } = outcome.versions.at(-1) ?? {}
   const injected = version === undefined ? 'the upgrade' : `version ${numberOf(outcome.versions, version)}`
   const times =
     upgraded.peers === 0
@@ -117,13 +117,13 @@ function describeDownload({ download, fetched }: Outcome): string[] {
   if (download === undefined) return []
   const server = `a single server on the injecting peer's link needs at least ${formatElapsed(download.serverMs)}`
   return [
-    `  download: it took ${formatElapsed(fetched.lastMs ?? fetched.max)}; ${server}, and an ideal swarm ${formatElapsed(download.swarmMs)}`
+    `  download: it took ${formatElapsed(fetched.lastMs)}; ${server}, and an ideal swarm ${formatElapsed(download.swarmMs)}`
   ]
 }
 
 function describeClasses({ classes = [] }: Outcome): string[] {
   return classes.map(({ name, upgraded, time, longestOutageMs }) => {
-    const hosts = formatCount(upgraded.peers + (upgraded.missing ?? 0), 'host')
+    const hosts = formatCount(upgraded.peers + upgraded.missing, 'host')
     const times = upgraded.peers === 0 ? '' : `, ${formatTimes(upgraded)}`
     const outage = longestOutageMs === 0 ? '' : `; longest outage ${formatElapsed(longestOutageMs)}`
     return `  class ${name}: ${upgraded.peers} of ${hosts} upgraded${times}; served ${formatPercent(time)} of the time${outage}`
@@ -230,7 +230,7 @@ function describePartitions({ partitions = [], peers: all }: Outcome): string[] 
   return more === 0 ? lines : [...lines, `  and ${formatCount(more, 'more partition')}`]
 }
 
-function describeAdapters({ availability: { calls, past = 0, future = 0 } }: Outcome): string[] {
+function describeAdapters({ availability: { calls, past, future } }: Outcome): string[] {
   if (past + future === 0) return []
   return [
     `  adapters: past adapters served ${formatPercent(past / calls)} of the calls, and future adapters ${formatPercent(future / calls)}`

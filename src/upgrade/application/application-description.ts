@@ -116,7 +116,7 @@ export function describeApplication({ application, ...program }: ApplicationProg
   }
 }
 
-/** Returns the copy that is compiled into the bundle, for peers of releases 0.5.0 and 0.6.0. */
+/** Returns the literal in the generated module. Every release reads that strictly, so it has no key that needs a feature. */
 export const compiledCopyOf = (program: ApplicationProgram): ApplicationProgram => ({
   ...program,
   application: pickKeys(program.application, COMPILED_KEYS)
