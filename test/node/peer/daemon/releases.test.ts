@@ -204,9 +204,8 @@ for (const name of releases) {
       it('J3: schedules keep their meaning, and a simulator scenario runs @long', async () => {
         const { default: defined } = await import(join(PROGRAMS, 'schedules.ts'))
         assert.deepEqual(JSON.parse(JSON.stringify(defined)), release.schedules)
-        const { code, out, error } = await inProcess(PROGRAMS, ['sim', 'scenario.yaml', '--json'], 'upstart')
-        assert.equal(code, 0, out + error)
-        assert.partialDeepStrictEqual(Object.keys(JSON.parse(out)).sort(), Object.keys(release.answer('sim')).sort())
+        const result = await upstart(release.present, 'sim', join(PROGRAMS, 'scenario.yaml'))
+        assert.partialDeepStrictEqual(Object.keys(result).sort(), Object.keys(release.answer('sim')).sort())
       })
 
     it('D7: a data directory from the middle of an upgrade opens intact', async () => {
