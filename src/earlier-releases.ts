@@ -1,29 +1,9 @@
 /**
- * Lists the earlier releases that this release is compatible with (SPEC J3), and the phrases that they parse in messages. Some
- * folders keep their conversions for those releases in a file of the same name. Most other compatibility code is next to the
- * field or the rule that it concerns, and `docs/internals/formats.md` says which release has added each field.
+ * Lists the phrases that release 0.11.0 and stored bundles use in messages (SPEC J3). Some folders keep their conversions for earlier
+ * releases in a file of the same name. Most other compatibility code is next to the field or the rule that it concerns, and
+ * `docs/internals/formats.md` says which release has added each field.
  */
 import type { Crash } from './errors.ts'
-
-/**
- * The supported releases, oldest first, each with the newest overlay protocol version that it supports. Peers, data
- * directories, bundles and programs from these releases must keep working. `test/fixtures/releases` contains a copy of each
- * release.
- */
-export const EARLIER_RELEASES = [
-  { name: '0.1.0-779d497', overlay: '1.1.0' },
-  { name: '0.1.0-a584021c', overlay: '1.2.0' },
-  { name: '0.1.0-a511d902', overlay: '1.2.0' },
-  { name: '0.2.0-b996f7db', overlay: '1.2.0' },
-  { name: '0.3.0-300431a7', overlay: '1.2.0' },
-  { name: '0.4.0-538c682e', overlay: '1.2.0' },
-  { name: '0.5.0-ed1b6303', overlay: '1.2.0' },
-  { name: '0.6.0-5b01b704', overlay: '1.2.0' },
-  { name: '0.7.0-f8973a7f', overlay: '1.3.0' },
-  { name: '0.8.0-4f8e6b3e', overlay: '1.3.0' },
-  { name: '0.9.0-1ddd5fb0', overlay: '1.3.0' },
-  { name: '0.10.0-6dd32237', overlay: '1.3.0' }
-] as const
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */
 export const PHRASES = {
