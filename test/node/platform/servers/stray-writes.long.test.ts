@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { copyFileSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
@@ -23,7 +23,8 @@ describe('servers that write outside of their directory (SPEC H9; real peers)', 
       ready: 'test -e /tmp/socket'
     }
     // That release has packed this recipe.
-    await host.client.injectUpgrade(packedBy('0.2.0-b996f7db', 'stray-writes/v1.upgrade', fleet.directory))
+    copyFileSync(packedBy('0.2.0-b996f7db', 'stray-writes/v1.upgrade', fleet.directory), host.at('1.upgrade'))
+    await host.client.injectUpgrade(host.at('1.upgrade'))
     await host.runs(1)
 
     // The upgrade begins only if its hook sees the /tmp of the running server.
