@@ -27,6 +27,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'restart', command: 'scripts/bench restart' },
   { name: 'waiters', command: 'scripts/bench waiters' },
   { name: 'sqlite', command: 'scripts/bench sqlite' },
+  { name: 'comparison', command: 'scripts/bench comparison' },
   { name: 'migration', command: 'scripts/bench migration' },
   { name: 'rehearsal', command: 'scripts/bench rehearsal' },
   { name: 'crowd', command: 'scripts/bench crowd --peers 100 --processes 2 --settle 45 --idle 20' }
