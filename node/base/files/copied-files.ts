@@ -4,7 +4,7 @@ import { bootId } from '../os/processes.ts'
 import { LOCAL_SYSTEMS, syncFileSystemOf } from './file-sync.ts'
 
 /** File timestamps come from the kernel's last clock tick, which is at most this many milliseconds old. */
-const TICK_MS = 20
+export const TICK_MS = 20
 
 /**
  * Returns the end of the period, in milliseconds, during which another write might not change the file's ctime. The timestamp

@@ -33,6 +33,8 @@ export interface FileCalls {
   isWriteLocked(descriptor: number, range: ByteRange): boolean
   /** Starts recording the names that appear in a directory. */
   watchNewNames(directory: Buffer): NewNames
+  /** Starts recording what happens to the files in a directory. */
+  watchFiles(directory: Buffer): FileEvents
 }
 
 export interface ByteRange {
@@ -44,6 +46,18 @@ export interface ByteRange {
 export interface NewNames extends Disposable {
   /** Returns the byte names that were created or moved in since the last call, or undefined if the kernel has dropped some. */
   take(): string[] | undefined
+}
+
+export interface FileEvent {
+  /** A byte name. */
+  name: string
+  /** A file that is renamed is deleted under one name, and created under the other. */
+  kind: 'created' | 'opened' | 'written' | 'deleted'
+}
+
+export interface FileEvents extends Disposable {
+  /** Returns the events since the last call in their order, or undefined if the kernel has dropped some. */
+  take(): FileEvent[] | undefined
 }
 
 /** Linux's size limit for an attribute value and for the list of attribute names. */
@@ -58,8 +72,9 @@ const F_OFD_GETLK = 36
 const F_OFD_SETLK = 37
 const F_RDLCK = 0
 const F_UNLCK = 2
-const IN_MOVED_TO = 0x80
-const IN_CREATE = 0x100
+/** The inotify masks: IN_CREATE and IN_MOVED_TO, IN_OPEN, IN_MODIFY, and IN_DELETE and IN_MOVED_FROM. */
+const EVENT_MASKS = { created: 0x180, opened: 0x20, written: 0x2, deleted: 0x240 } as const
+const EVENT_KINDS = Object.keys(EVENT_MASKS) as FileEvent['kind'][]
 const IN_Q_OVERFLOW = 0x4000
 const IN_NONBLOCK = 0o4000
 const IN_CLOEXEC = 0o2000000
@@ -199,17 +214,22 @@ function wrapLibrary({ call, errno: lastError, syncFileSystem }: Library): FileC
     throw Object.assign(new Error(`${code}: ${name}`), { code, errno: -errno, syscall: name })
   }
   const text = (name: string): Buffer => Buffer.from(`${name}\0`, 'latin1')
-  const watchNewNames = (directory: Buffer): NewNames => {
+  const watchFiles = (directory: Buffer, kinds = EVENT_KINDS): FileEvents => {
+    const mask = kinds.reduce((sum, kind) => sum | EVENT_MASKS[kind], 0)
     const queue = checked('inotify_init1', call.inotify_init1(IN_NONBLOCK | IN_CLOEXEC))!
     try {
       const path = text(directory.toString('latin1'))
-      checked('inotify_add_watch', call.inotify_add_watch(queue, path, IN_CREATE | IN_MOVED_TO))
+      checked('inotify_add_watch', call.inotify_add_watch(queue, path, mask))
     } catch (error) {
       call.close(queue)
       throw error
     }
     const read = (): Buffer => space.subarray(0, checked('read', call.read(queue, space, space.length), EAGAIN) ?? 0)
-    return { take: () => readNewNames(read), [Symbol.dispose]: () => void call.close(queue) }
+    return { take: () => readEvents(read), [Symbol.dispose]: () => void call.close(queue) }
+  }
+  const watchNewNames = (directory: Buffer): NewNames => {
+    const events = watchFiles(directory, ['created'])
+    return { ...events, take: () => events.take()?.map(({ name }) => name) }
   }
   return {
     attributes: (file) => {
@@ -242,7 +262,8 @@ function wrapLibrary({ call, errno: lastError, syncFileSystem }: Library): FileC
       checked('fcntl', call.fcntl(file, F_OFD_GETLK, lock))
       return lock.readInt16LE(0) !== F_UNLCK
     },
-    watchNewNames
+    watchNewNames,
+    watchFiles
   }
 }
 
@@ -256,15 +277,17 @@ function encodeLock(type: number, { at, length }: ByteRange): Buffer {
 }
 
 /** @param read returns the next inotify events, or an empty buffer if there are none */
-function readNewNames(read: () => Buffer): string[] | undefined {
-  const names: string[] = []
+function readEvents(read: () => Buffer): FileEvent[] | undefined {
+  const found: FileEvent[] = []
   let isComplete = true
   for (let events = read(); events.length > 0; events = read())
     for (let at = 0; at < events.length; ) {
       const end = at + EVENT_BYTES + events.readUInt32LE(at + 12)
-      if ((events.readUInt32LE(at + 4) & IN_Q_OVERFLOW) !== 0) isComplete = false
-      names.push(events.toString('latin1', at + EVENT_BYTES, end).split('\0', 1)[0]!)
+      const mask = events.readUInt32LE(at + 4)
+      if ((mask & IN_Q_OVERFLOW) !== 0) isComplete = false
+      const kind = EVENT_KINDS.find((one) => (mask & EVENT_MASKS[one]) !== 0) ?? 'deleted'
+      found.push({ name: events.toString('latin1', at + EVENT_BYTES, end).split('\0', 1)[0]!, kind })
       at = end
     }
-  return isComplete ? names : undefined
+  return isComplete ? found : undefined
 }

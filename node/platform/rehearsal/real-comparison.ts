@@ -62,8 +62,13 @@ export class RealComparison implements AsyncDisposable {
     this.#mask = new OutcomeMask(code)
   }
 
-  /** Starts the inspecting process in the background, so that the service does not have to wait for it later. */
-  warm(): void {
+  /**
+   * Starts the inspecting process while the old version serves, and has it watch what the migration and the start will write. That
+   * only shortens the comparison, which starts the process again if it has failed. Never rejects.
+   */
+  async warm(): Promise<void> {
+    const { states, declared } = this.#plan
+    await Promise.allSettled([this.#inspector.run('watchDatabases', states, declared.release?.data ?? [])])
     this.#inspector.warm()
   }
 

@@ -4,6 +4,7 @@ import type { Application } from '../../../../src/upgrade/application/applicatio
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import type { TransformProgram } from '../../../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../../../src/versions/author-api.ts'
+import { TICK_MS } from '../../../base/files/copied-files.ts'
 import { checkEarly } from '../../../library/program/early-check.ts'
 import { variablesWithNode } from '../../../library/program/named-node.ts'
 import { endBy, ProgramProcess } from '../../../library/program/process.ts'
@@ -66,8 +67,9 @@ export async function runDataCommand(
   createStandIns(directory, volumes)
   // Adopted files are not the command's, and are left to the start, which refuses to hide them.
   const standIns = Object.keys(volumes).filter((path) => findHidden(directory, path) === undefined)
-  const began = Date.now()
   const watch = await ChangeWatch.begin(directory, commands.application, log)
+  // The watch has waited for a tick, so its checkpoints have an earlier timestamp, and the command's writes get a later one.
+  const began = Date.now() - TICK_MS
   const environment = commandEnvironment(commands, context)
   const said = (line: string, stream: string): void => log(line, { stream })
   const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })

@@ -14,7 +14,14 @@ import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
 import { type Inventory, listUnmatched, type Reading, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
-import { RealChanges, type RealOutcome, type RealReading, type StatePair } from './real-changes.ts'
+import {
+  RealChanges,
+  type RealOutcome,
+  type RealReading,
+  type StatePair,
+  takeWrittenPages,
+  watchDatabases
+} from './real-changes.ts'
 import { findSchemaChanges } from './sqlite-schemas.ts'
 import { type Converted, listWritten, type Written } from './written-values.ts'
 
@@ -34,6 +41,9 @@ const watches = new Map<string, ChangeWatch>()
 
 /** The comparison of a host's real data, by the directory of its old state. */
 const comparisons = new Map<string, { changes: RealChanges; isRelease: boolean; withOriginals?: () => RealChanges }>()
+
+/** By the directory of the new state. */
+const databaseWatches = new Map<string, ReturnType<typeof watchDatabases>>()
 
 function comparisonOf({ before }: StatePair) {
   const comparison = comparisons.get(before)
@@ -69,8 +79,14 @@ const INSPECTIONS = {
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
     listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading), converted),
+  watchDatabases(states: StatePair, data: readonly string[]): null {
+    databaseWatches.set(states.after, watchDatabases(states, data))
+    return null
+  },
   compareReal(states: StatePair, reading: RealReading): RealOutcome {
-    const changes = new RealChanges(states, reading)
+    const written = takeWrittenPages(states, databaseWatches.get(states.after) ?? new Map())
+    databaseWatches.delete(states.after)
+    const changes = new RealChanges(states, { ...reading, written })
     const isRelease = reading.data !== undefined
     comparisons.set(states.before, { changes, isRelease })
     return changes.compare(isRelease ? 'losses' : 'counts')

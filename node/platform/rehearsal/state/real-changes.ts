@@ -10,14 +10,16 @@ import { getOrInsert } from '../../../../src/caches.ts'
 import { withoutCompanionSuffix } from '../../../../src/upgrade/application/application-paths.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { hasSameTime } from '../../../base/files/file-attributes.ts'
+import { fileCalls } from '../../../base/files/file-calls.ts'
 import { HeldFile } from '../../../base/files/held-directory.ts'
 import { copyDuringPause } from '../../../base/files/single-files.ts'
 import { checkRoom } from '../../../base/files/state-files.ts'
 import { ChangedRows, type RowidRange } from '../../../base/sqlite/changed-rows.ts'
 import { DatabasePages } from '../../../base/sqlite/database-pages.ts'
-import { readJournalState } from '../../../base/sqlite/file-format.ts'
+import { LARGE_DATABASE_BYTES, readJournalMode, readJournalState } from '../../../base/sqlite/file-format.ts'
 import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
+import { WrittenPages } from '../../../base/sqlite/written-pages.ts'
 import { MIGRATION_RECORD, readMigration } from '../../applications/sandbox/application-record.ts'
 import { joinOutcomes, type Outcome } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
@@ -48,6 +50,8 @@ export interface StatePair {
 export interface RealReading extends Reading {
   /** Whether a form has checked the entries. */
   isConverted: boolean
+  /** @default the databases that have changed are read in full */
+  written?: Written
   /** A directory for copies, and the disk space that has to remain free there. */
   work: string
   reserveBytes: number
@@ -60,6 +64,9 @@ export interface RealOutcome extends Outcome {
   /** The rows, entries and files that were read or found to be unchanged. */
   totals: Record<'rows' | 'entries' | 'files', number>
 }
+
+/** By the path of a database in the new state, the only pages of its main file that were written since it was copied. */
+type Written = Map<string, ReadonlySet<number> | undefined>
 
 type Ranges = Record<keyof StatePair, Map<string, RowidRange[]>>
 
@@ -111,6 +118,31 @@ function copyWithJournals(from: string, to: string, reserveBytes: number): void 
   }
 }
 
+/** Watches the large databases of an application in the state that is being prepared. The keys are their paths there. */
+export function watchDatabases({ before, after }: StatePair, data: readonly string[]): Map<string, WrittenPages> {
+  const calls = fileCalls()
+  const watches = new Map<string, WrittenPages>()
+  if (calls === undefined) return watches
+  for (const [file, { size }] of listData(objectFiles(before), data).files) {
+    if (size < LARGE_DATABASE_BYTES) continue
+    using held = new HeldFile(join(objectFiles(before), file))
+    const path = join(objectFiles(after), file)
+    if (readJournalMode(held.descriptor) === 'wal') watches.set(path, new WrittenPages(calls, path))
+  }
+  return watches
+}
+
+/** Ends the watches, and returns the written pages of each database for which they are known. */
+export function takeWrittenPages({ after }: StatePair, watches: ReadonlyMap<string, WrittenPages>): Written {
+  const copiedAt = findEndOfCopy(objectFiles(after))
+  const written: Written = new Map()
+  for (const [path, watch] of watches) {
+    using _ = watch
+    written.set(path, Number.isFinite(copiedAt) ? watch.since(copiedAt) : undefined)
+  }
+  return written
+}
+
 /** One comparison of two states. No process may write to them meanwhile, and `compare` throws if one has written to a database. */
 export class RealChanges {
   readonly #states: StatePair
@@ -142,7 +174,7 @@ export class RealChanges {
       const isCompanion = before.files.has(withoutCompanionSuffix(file)) && withoutCompanionSuffix(file) !== file
       if (isCompanion && (file.endsWith('-shm') || (!old?.size && !next?.size))) continue
       if (old === undefined || next === undefined) yield file
-      else if (old.size !== next.size || !hasSameTime(old, next) || next.ctimeMs >= copiedAt) yield file
+      else if (old.size !== next.size || !hasSameTime(old, next) || next.ctimeMs > copiedAt) yield file
     }
   }
 
@@ -241,11 +273,8 @@ export class RealChanges {
     try {
       using database = openCopy(was.location)
       using next = openCopy(now.location)
-      return listRanges(
-        database,
-        next,
-        new ChangedRows({ database, before, after, changed: before.findChanged(after) })
-      )
+      const changed = before.findChanged(after, this.#reading.written?.get(now.path))
+      return listRanges(database, next, new ChangedRows({ database, before, after, changed }))
     } catch (error) {
       // A damaged database is left to SQLite, which says what it can still read.
       if (error instanceof RangeError || sqliteCodeOf(error) !== undefined) return undefined

@@ -258,6 +258,12 @@ describe('L55: the comparison of real data', () => {
     assert.ok(compared.rows < 1000, `${compared.rows} rows were read`)
   })
 
+  it('finds a row that has moved to a new page behind an unchanged one', async () => {
+    const served = 'CREATE TABLE pages (text); INSERT INTO pages SELECT randomblob(3000) FROM notes, sessions'
+    const migrate = 'INSERT INTO pages SELECT text FROM pages WHERE rowid = 1; DELETE FROM pages WHERE rowid = 1'
+    assert.deepEqual((await compare(migrate, { served })).halting, [])
+  })
+
   for (const mode of ['WAL', 'DELETE'])
     it(`reads a database in ${mode} mode while its service is paused in a transaction, and leaves its files alone`, async () => {
       using stack = new DisposableStack()
