@@ -20,6 +20,7 @@ import { hasDeclined } from '../src/wait-kinds.ts'
 import { readBounded } from './base/files/bounded-file.ts'
 import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
 import { type Calls, createCalls } from './peer/calls/connections.ts'
+import { Declarations } from './peer/calls/declarations.ts'
 import { absence, type CallCount, type Candidate, Router } from './peer/calls/router.ts'
 import { readSeed } from './peer/keys/operator-keys.ts'
 import { createPeerKey, localSeed, readPeerKey } from './peer/keys/peer-key.ts'
@@ -92,9 +93,7 @@ export interface Client {
     problem?: string | undefined
     fix?: string | undefined
   }>
-  /**
-   * Resolves when a roll-out or a peer has changed since the last `status`, and after at most `ms` or five seconds.
-   */
+  /** Resolves when a roll-out or a peer has changed since the last `status`, and after at most `ms` or five seconds. */
   untilChanged(ms: number): Promise<void>
   /**
    * Sends an upgrade to one peer, with the pieces that the peer lacks. Resolves when the peer has stored the upgrade durably.
@@ -227,6 +226,10 @@ class LightClient implements Client {
   readonly #seeds: ReadonlyMap<string, string[]>
   readonly #ticket: string | undefined
   readonly #end: () => Promise<void>
+  readonly #declarations = new Declarations({
+    hashOf: (version) => this.#status?.log?.find((one) => one.version === version)?.hash,
+    fetch: async (hash) => (await this.upgrade(hash)).envelope.content
+  })
   #trust: Trust
   #control: Control | undefined
   #status: Status | undefined
@@ -265,6 +268,7 @@ class LightClient implements Client {
         (this.#status?.peers ?? [])
           .filter((one) => one.name === name && !one.left && !one.excluded)
           .map(({ peer }) => peer),
+      declaration: (call) => this.#declarations.find(call),
       roster: (group, number) => this.#roster(group, number),
       absence: (className, version) => this.#absence(className, version),
       isNonHost: (...asked) => this.#isNonHost(...asked),
@@ -290,6 +294,7 @@ class LightClient implements Client {
       )
       void this.#strayWrites.then((warnings) => warnings.check(status, request))
     }
+    this.#declarations.prefetch(request.version)
     return this.#router.call(request)
   }
 
@@ -437,6 +442,7 @@ class LightClient implements Client {
   async close(): Promise<void> {
     await this.#calls.close()
     await (await this.#strayWrites)?.settled()
+    await this.#declarations.settled()
     await this.#control?.close()
     await this.#end()
   }

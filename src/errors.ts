@@ -30,6 +30,8 @@ export type CallErrorName =
   | 'Forbidden'
   | 'Misplaced'
 
+const IF_HARMLESS = 'only an observer, or an idempotent method with the same call id'
+
 export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   Disallowed: {
     meaning:
@@ -50,8 +52,8 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   OutcomeUnknown: {
     meaning: 'The service stopped or the connection was lost during the call. The call may have been executed.',
-    retry: 'only with the same call id, and only if the service deduplicates by id; observers can always be retried',
-    fix: 'Retry with the same id, or read the state first. `upstart logs SERVICE` shows the cause of a crash.'
+    retry: IF_HARMLESS,
+    fix: 'Read the state before you repeat a write. `upstart logs SERVICE` shows the cause of a crash.'
   },
   WouldBlock: {
     meaning: 'Code that holds the lock of its object called a method that is not `concurrent`, which could deadlock.',
@@ -71,12 +73,12 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   DeadlineExceeded: {
     meaning: 'The call timed out. It may have been executed, unless its field `executed` is `no`.',
-    retry: 'only with the same call id; observers can always be retried',
+    retry: IF_HARMLESS,
     fix: 'Set a longer timeout, or find out what is keeping the service busy.'
   },
   Cancelled: {
     meaning: 'The caller cancelled the call. It may have been executed, unless its field `executed` is `no`.',
-    retry: 'only with the same call id; observers can always be retried',
+    retry: IF_HARMLESS,
     fix: 'No action is needed.'
   },
   PayloadTooLarge: {

@@ -82,7 +82,7 @@ export interface GroupTarget {
 export interface CallTarget {
   /** The destination: the peer with this id or name, a member of a group, or any peer that hosts the class. */
   to?: { peer: string } | GroupTarget | 'any'
-  /** A stable id for the operation, by which the object can recognize a retry. */
+  /** A stable id for the operation, by which the object can recognize a retry. Only an observer or an idempotent method is retried. */
   id?: string
   /** The timeout for the whole call, including retries, in milliseconds. The default is 10,000. */
   timeoutMs?: number

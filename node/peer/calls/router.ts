@@ -11,6 +11,7 @@ import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import { formatOption, option, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { Roster } from '../../../src/statements/statement-set.ts'
+import type { MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { CallRequest, GroupTarget, Value } from '../../../src/versions/author-api.ts'
 import {
   type Call,
@@ -58,8 +59,8 @@ export interface RouterInit {
   warnAbout?(call: Call, peer: string): string | undefined
   /** Returns a group's roster by number, even if it has been superseded. Returns undefined if the roster is not known yet. */
   roster(group: string, number: number): Pick<Roster, 'members' | 'disputed'> | undefined
-  /** Whether the method is declared idempotent. By default, no method is. */
-  idempotent?(className: string, version: number, method: string): boolean
+  /** Returns how a method is declared, or undefined if that is not known. It is asked only after an unknown outcome. */
+  declaration?(call: Call): Promise<MethodDeclaration | undefined> | MethodDeclaration | undefined
   /** Returns the first 16 hex digits of the hash of the entry that introduced the version. */
   entry?(className: string, version: number): string | undefined
   /**
@@ -116,8 +117,6 @@ interface Attempts {
   readonly call: Call
   readonly to: Target
   readonly deadline: number
-  /** Whether the call may be retried after an unknown outcome. */
-  readonly isRetryable: boolean
   /** How many times the object's process has crashed during the call. */
   crashes: number
   /** Whether the current attempt is a retry on the same peer as the previous attempt. */
@@ -134,8 +133,8 @@ interface Attempts {
 
 /**
  * Chooses a peer for each call, retries failed attempts, and counts the outcomes. After an attempt with an unknown outcome, a
- * call is retried only if it is idempotent or the caller supplied an id. Once any attempt has had an unknown outcome, the call
- * is never reported as not executed.
+ * call is retried only if its method is an observer or is declared idempotent. Once any attempt has had an unknown outcome, the
+ * call is never reported as not executed.
  */
 export class Router {
   readonly #init: RouterInit
@@ -182,12 +181,12 @@ export class Router {
       isFromGateway: isFromGateway && to === 'any',
       signal
     }
-    return this.#route(call, to, id !== undefined, onAttempt).then(decoded)
+    return this.#route(call, to, onAttempt).then(decoded)
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
   route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
-    return this.#route({ ...call, callId: shortId(call.callId) }, to, false, onAttempt)
+    return this.#route({ ...call, callId: shortId(call.callId) }, to, onAttempt)
   }
 
   /** Returns the number of calls since startup, by class, version, method and outcome. */
@@ -204,9 +203,9 @@ export class Router {
    * Tries all candidates in rounds, with backoff between rounds. This is a single async function to keep the common case of one
    * attempt cheap.
    */
-  async #route(call: Call, to: Target, hasOwnId: boolean, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
+  async #route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
     try {
-      const attempts = this.#prepare(call, to, hasOwnId)
+      const attempts = this.#prepare(call, to)
       for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS)) {
         if (this.#init.isRemoved?.(call.class, call.version) === true)
           throw finalError(attempts, removedError(call.class))
@@ -223,7 +222,7 @@ export class Router {
             this.count(call, this.#init.isFailure?.(call, value) === true ? 'ApplicationError' : 'ok')
             return value
           } catch (error) {
-            if (this.#afterFailure(attempts, error) === 'next candidate') index += 1
+            if ((await this.#afterFailure(attempts, error)) === 'next candidate') index += 1
           }
         }
         this.#checkPresence(attempts)
@@ -236,20 +235,17 @@ export class Router {
   }
 
   /** Fills in and validates a call, and creates the state for its attempts. */
-  #prepare(call: Call, to: Target, hasOwnId: boolean): Attempts {
-    const { class: className, version, method, timeoutMs } = call
-    const { entry, idempotent } = this.#init
-    call.entry = entry?.(className, version)
+  #prepare(call: Call, to: Target): Attempts {
+    const { class: className, version, timeoutMs } = call
+    call.entry = this.#init.entry?.(className, version)
     call.timeoutMs = Math.floor(timeoutMs)
     checkCall(call)
     checkTarget(call, to)
     const deadline = performance.now() + timeoutMs
-    const isRetryable = hasOwnId || idempotent?.(className, version, method) === true
     return {
       call,
       to,
       deadline,
-      isRetryable,
       crashes: 0,
       isSamePeerRetry: false,
       unknown: undefined,
@@ -260,7 +256,7 @@ export class Router {
   }
 
   /** Decides how to continue after a failed attempt. Throws if the error is final. */
-  #afterFailure(attempts: Attempts, error: unknown): 'next candidate' | 'same candidate' {
+  async #afterFailure(attempts: Attempts, error: unknown): Promise<'next candidate' | 'same candidate'> {
     if (!(error instanceof CallError)) throw error
     // Do not retry here. Only the process that simulates the version can recover from this error.
     if (error.name === 'Misplaced' && attempts.call.simulates !== undefined) throw finalError(attempts, error)
@@ -275,7 +271,13 @@ export class Router {
     attempts.unknown = error
     if (error.crash !== undefined) attempts.crashes += 1
     // A call that ran the process out of memory would do so again if it were retried, which would make other calls fail too.
-    if (!attempts.isRetryable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
+    if (attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
+    // A call id permits nothing, because generated clients send one with every call, and few services look at it.
+    const declared = await this.#init.declaration?.({
+      ...attempts.call,
+      timeoutMs: attempts.deadline - performance.now()
+    })
+    if (declared?.kind !== 'observer' && declared?.idempotent !== true) throw error
     // Retry once on the same peer, because only that peer can recognise the call's id.
     attempts.isSamePeerRetry = !attempts.isSamePeerRetry
     return attempts.isSamePeerRetry ? 'same candidate' : 'next candidate'

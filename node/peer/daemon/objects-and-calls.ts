@@ -30,7 +30,6 @@ import {
   entryOf,
   isNonHost,
   isRemoved,
-  isRepeatable,
   isServedElsewhere,
   listHosts,
   mayHostForCaller,
@@ -365,7 +364,7 @@ function createRouter(
     absence: (className, version) => absenceOf(core, className, version),
     isNonHost: (className, version, peer) => isNonHost(core, className, version, peer),
     isRemoved: (className, version) => isRemoved(core, className, version),
-    idempotent: (className, version, method) => isRepeatable(core, className, version, method)
+    declaration: (call) => core.resolve(call.class, call.version)?.upgrade.interface.methods[call.method]
   })
 }
 

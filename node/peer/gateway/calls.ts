@@ -2,7 +2,7 @@
 import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import { type Signature, UNKNOWN } from '../../../src/spec/invisibility/value-types.ts'
-import type { Interface } from '../../../src/upgrade/manifest.ts'
+import type { Interface, MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { decodeForeign } from '../../base/encoding/cbor.ts'
@@ -123,6 +123,12 @@ function describeArguments(signature: Signature | undefined): Readonly<Record<st
   return { ...schemaOf({ kind: 'tuple', items: parameters }), ...(rest && { items: schemaOf(rest.type) }) }
 }
 
+function describeEffect({ kind, idempotent }: MethodDeclaration): string {
+  if (kind === 'observer') return 'Reads the state. It is safe to retry.'
+  if (idempotent === true) return 'Changes the state. It is safe to retry with the same upstart-call-id.'
+  return 'Changes the state. Retry only if the error says that the call was not executed.'
+}
+
 function openApi(
   className: string,
   version: number,
@@ -137,12 +143,9 @@ function openApi(
     schema: { type: 'string' }
   }))
   const problem = { 'application/problem+json': { schema: { $ref: '#/components/schemas/Problem' } } }
-  const operation = (method: string, { kind }: Interface['methods'][string]) => ({
+  const operation = (method: string, declaration: MethodDeclaration) => ({
     operationId: method,
-    description:
-      kind === 'observer'
-        ? 'Reads the state. It is safe to retry.'
-        : 'Changes the state. Retry only with the same upstart-call-id.',
+    description: describeEffect(declaration),
     parameters,
     requestBody: {
       description: 'Array of the arguments.',

@@ -73,7 +73,7 @@ export function signalsPage(): string {
     table(['alarm', 'meaning', 'what to do'], alarms),
     '## Errors of calls\n',
     'A failed call throws a `CallError` with one of these names. Over HTTP, the name is in the `title` field of the response. The same names appear in the label `outcome` of the metric `upstart_calls_total`.\n',
-    'The error, the HTTP response and the output of `upstart call --json` also have the field `executed`. Its value is `no` if the call was certainly not executed, so you can safely retry the call. Otherwise the value is `maybe`. In that case, a retry is safe only if it has the same call ID and the service recognises call IDs.\n',
+    'The error, the HTTP response and the output of `upstart call --json` also have the field `executed`. Its value is `no` if the call was certainly not executed, so you can safely retry the call. Otherwise the value is `maybe`. In that case, a retry is safe only for an observer, or for an idempotent method with the same call ID.\n',
     table(['name', 'HTTP', 'meaning', 'retry?', 'what to do'], callErrors),
     '## Refusals\n',
     `A refusal says why \`upstart\` or a peer has rejected an input, such as a command line, a file or a message. The name is the first word after \`upstart:\` in an error message, and the \`name\` field of a \`Refusal\` in the API. Over HTTP, the status is 422 for a rejected injection, ${oversize} for \`Oversize\`, and ${usage} otherwise.\n`,

@@ -3,6 +3,8 @@ import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
 import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../harness/faults.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
+import { freePort } from '../../harness/free-port.ts'
+import { type OnceReport, startPaying, TILL } from './once-law.ts'
 import { groupsOfThree, UpgradeLoop } from './upgrade-loop.ts'
 
 export interface ChaosInit {
@@ -12,7 +14,7 @@ export interface ChaosInit {
   peers: number
 }
 
-export interface ChaosReport {
+export interface ChaosReport extends OnceReport {
   faults: readonly Happened[]
   acknowledged: number
   /** The number of writes whose outcome was never determined. */
@@ -53,7 +55,14 @@ async function run(
   say: (line: string) => void
 ): Promise<ChaosReport> {
   const random = new Generator(seed)
-  const loop = await UpgradeLoop.start(fleet, groupsOfThree(peers), random.fork(), {
+  const daemons = groupsOfThree(peers)
+  const gateways = new Map<string, string>()
+  for (const daemon of daemons) {
+    const place = `127.0.0.1:${await freePort()}`
+    daemon.flags = ['--gateway', `Till@1=${place}`]
+    gateways.set(daemon.name, `http://${place}`)
+  }
+  const loop = await UpgradeLoop.start(fleet, daemons, random.fork(), {
     workersForEachPeer: 4,
     pauseMs: 25
   })
@@ -64,15 +73,22 @@ async function run(
     ...{ daemons: fleet.processes, directory: fleet.directory, random, faults: kinds, say },
     recovered: ({ peer }) => load.answers({ peer }, Math.max(1, version - 1))
   })
-  for (; version <= versions; version++) {
-    await loop.release(version)
-    const until = Math.round((rounds * version) / versions)
-    await faults.run(Math.min(AT_ONCE, peers), () => faults.happened.length >= until)
-    await loop.reach(version)
-    say(await loop.audit(version))
+  await loop.release(version, { Till: TILL })
+  const stopPaying = await startPaying(fleet, gateways, new Generator(seed + 1))
+  let once: OnceReport
+  try {
+    for (; version <= versions; version++) {
+      if (version > 1) await loop.release(version)
+      const until = Math.round((rounds * version) / versions)
+      await faults.run(Math.min(AT_ONCE, peers), () => faults.happened.length >= until)
+      await loop.reach(version)
+      say(await loop.audit(version))
+    }
+  } finally {
+    once = await stopPaying()
   }
   const { acknowledged, inDoubt, wrong } = load.ledger
   const { repeated, reads, failures } = load
   const found = { acknowledged, inDoubt, repeated, reads, retries: loop.retries, hasDisks }
-  return { faults: faults.happened, ...found, lost: [...wrong.values()], failures: [...failures] }
+  return { faults: faults.happened, ...found, ...once, lost: [...wrong.values()], failures: [...failures] }
 }

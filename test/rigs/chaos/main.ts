@@ -1,4 +1,4 @@
-/** The entry point of `scripts/chaos`. It exits with 1 if a law is broken, a write is lost or a peer does not reach a version. */
+/** The entry point of `scripts/chaos`. It exits with 1 if a law is broken, a write is lost or runs twice, or a peer does not reach a version. */
 import { randomInt } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
@@ -91,6 +91,9 @@ async function runRounds(): Promise<boolean> {
   const report = await chaos(init, (line) => console.log(line))
   const { faults, lost, failures, acknowledged, inDoubt, repeated, reads, retries, hasDisks } = report
   for (const text of lost) console.log(`LOST  ${text}`)
+  for (const token of report.twice) console.log(`TWICE  the call ${token} has run more than once`)
+  const unknown = Object.entries(report.unknown).map(([entrance, count]) => `${entrance} ${count}`)
+  console.log(`calls with an unknown outcome, which must not run again: ${unknown.join(', ')}`)
   for (const [text, count] of failures) console.log(`${count} calls failed: ${text}`)
   if (!hasDisks) console.log('no disk was full: mounting small ones needs root')
   const kinds = Map.groupBy(faults, ({ fault }) => fault)
@@ -99,7 +102,7 @@ async function runRounds(): Promise<boolean> {
   console.log(
     `${faults.length} faults, v1 to v${versions}: ${acknowledged} writes acknowledged, ${inDoubt} in doubt, ${repeated} calls repeated, ${reads} reads, ${retries} times "retry", ${lost.length} lost; ${seconds} s`
   )
-  return lost.length === 0
+  return lost.length === 0 && report.twice.length === 0
 }
 
 const hasEpisodes = process.argv.some((one) => /^--(operator|applications|replay)\b/.test(one))

@@ -28,8 +28,11 @@ export const attributeSet: Subject<Element> = {
   set: async (call, _, key, value) => void (await (value === null ? call('delete', key) : call('put', key, value)))
 }
 
+/** The sources of further classes, by name. They come with the first version, and are never upgraded. */
+type Companions = Readonly<Record<string, string>>
+
 /** Writes the sources of a version that is incompatible with the previous version. @returns the source directory */
-async function writeVersion(directory: string, version: number): Promise<string> {
+async function writeVersion(directory: string, version: number, companions: Companions): Promise<string> {
   const source = join(directory, `v${version}`)
   await mkdir(source, { recursive: true })
   const part = (name: string, recipe: string, of: number) =>
@@ -42,7 +45,10 @@ async function writeVersion(directory: string, version: number): Promise<string>
   }
   const modules = version === 1 ? '' : "transform: './transform.ts', future: './future.ts', past: './past.ts', "
   const schedule = "schedule: { when: immediately(), constraints: [rolling({ by: 'group', unavailable: 1 })] }"
-  const classes = `{ ${CLASS}: { object: './object.ts', ${modules}${schedule} } }`
+  const added = version === 1 ? Object.entries(companions) : []
+  for (const [name, text] of added) await writeFile(join(source, `${name}.js`), text)
+  const others = added.map(([name]) => `${name}: { object: './${name}.js' }`).join()
+  const classes = `{ ${CLASS}: { object: './object.ts', ${modules}${schedule} }, ${others} }`
   const lines = [
     `import { defineUpgrade, immediately, rolling } from '${SRC}'`,
     `export default defineUpgrade({ version: ${version}, description: 'version ${version}', classes: ${classes} })`
@@ -78,7 +84,7 @@ export class UpgradeLoop {
     pace: { workersForEachPeer: number; pauseMs: number }
   ): Promise<UpgradeLoop> {
     const flags = [...NO_SANDBOX, '--log-level', 'debug']
-    await fleet.processes.spawnAll(peers.map((one) => ({ ...one, flags })))
+    await fleet.processes.spawnAll(peers.map((one) => ({ ...one, flags: [...flags, ...(one.flags ?? [])] })))
     const client = await fleet.client(fleet.daemons.flatMap(({ addresses }) => addresses))
     await fleet.rosters(client, peers.length)
     const keysOf = ({ name, peer }: Daemon) =>
@@ -92,8 +98,10 @@ export class UpgradeLoop {
   }
 
   /** Injects a version. Clients start calling that version once every peer has its entry. */
-  async release(version: number): Promise<void> {
-    await this.#client.injectUpgrade(await this.#fleet.pack('', await writeVersion(this.#fleet.directory, version)))
+  async release(version: number, companions: Companions = {}): Promise<void> {
+    await this.#client.injectUpgrade(
+      await this.#fleet.pack('', await writeVersion(this.#fleet.directory, version, companions))
+    )
     if (version === 1) await this.reach(1)
     else
       await until(

@@ -108,12 +108,6 @@ export function isServedElsewhere(peer: PeerQueries, object: string, reachable: 
   return peer.view.all().some(({ record }) => serves(record) && !hasLeft(record) && reachable(record.peer))
 }
 
-/** Returns true if a call with an unknown outcome may be retried, because its method is an observer or is declared idempotent. */
-export function isRepeatable(peer: PeerQueries, className: string, version: number, method: string): boolean {
-  const declared = peer.resolve(className, version)?.upgrade.interface.methods[method]
-  return declared?.kind === 'observer' || declared?.idempotent === true
-}
-
 /** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class. */
 export function entryOf(peer: PeerQueries, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)

@@ -14,6 +14,8 @@ const CALL: Call = {
   ...{ held: false, observersOnly: false }
 }
 
+const REPEATABLE: Partial<RouterInit> = { declaration: () => ({ kind: 'observer' }) }
+
 type Answer = (message: Call, attempt: number) => Promise<Value> | Value
 
 /** Creates a router whose peers give scripted responses, and records the order in which the peers are called. */
@@ -120,7 +122,10 @@ describe('calls: router', () => {
 
   it("N13: the final error includes the earlier attempt's error, and says whether the call was executed", async () => {
     const outcomeOf = (first: CallError, last: CallError): Promise<unknown> => {
-      const { router } = scripted({ a: (_message, attempt) => Promise.reject(attempt === 1 ? first : last) })
+      const { router } = scripted(
+        { a: (_message, attempt) => Promise.reject(attempt === 1 ? first : last) },
+        REPEATABLE
+      )
       return router
         .call({ ...REQUEST, id: 'one', timeoutMs: 1_000 })
         .catch(({ name, message, executed }) => [name, message, executed])
@@ -192,17 +197,17 @@ describe('calls: router', () => {
       made.candidates[1] = { ...made.candidates[1]!, serving: false }
       return made
     }
-    const strict = only({})
-    await assert.rejects(strict.router.call(REQUEST), { name: 'OutcomeUnknown' })
-    assert.deepEqual(strict.asked, ['a'])
-    const idempotent = only({
-      idempotent: (name, version, method) => name === 'Kv' && version === 2 && method === 'get'
-    })
-    assert.equal(await idempotent.router.call(REQUEST), 'value')
-    assert.deepEqual(idempotent.asked, ['a', 'a', 'b'])
-    const withId = only({})
-    assert.equal(await withId.router.call({ ...REQUEST, id: 'mine' }), 'value')
-    assert.deepEqual(withId.ids, ['mine', 'mine', 'mine'])
+    for (const declared of [undefined, { kind: 'mutator' }] as const) {
+      const { router, asked } = only({ declaration: () => declared })
+      await assert.rejects(router.call({ ...REQUEST, id: 'mine' }), { name: 'OutcomeUnknown' })
+      assert.deepEqual(asked, ['a'], 'a call id permits no retry')
+    }
+    for (const declared of [{ kind: 'observer' }, { kind: 'mutator', idempotent: true }] as const) {
+      const { router, asked, ids } = only({ declaration: async () => declared })
+      assert.equal(await router.call({ ...REQUEST, id: 'mine' }), 'value')
+      assert.deepEqual(asked, ['a', 'a', 'b'])
+      assert.deepEqual(ids, ['mine', 'mine', 'mine'])
+    }
   })
 
   it('N14: a call that crashes its object is retried at most once', async () => {
@@ -211,7 +216,7 @@ describe('calls: router', () => {
       ['other', 2]
     ] as const) {
       const ending: Answer = () => Promise.reject(new CallError('OutcomeUnknown', 'it ended', { crash }))
-      const { router, asked } = scripted({ a: ending, b: ending }, { idempotent: () => true })
+      const { router, asked } = scripted({ a: ending, b: ending }, REPEATABLE)
       await assert.rejects(router.call(REQUEST), { name: 'OutcomeUnknown', crash })
       assert.equal(asked.length, times, crash)
     }
@@ -220,14 +225,14 @@ describe('calls: router', () => {
   it('N14: an unknown outcome stays unknown if later attempts are Unavailable', async () => {
     const lost: Answer = (_message, attempt) =>
       fail(attempt === 1 ? 'OutcomeUnknown' : 'Unavailable')(_message, attempt)
-    const { router } = scripted({ a: lost })
+    const { router } = scripted({ a: lost }, REPEATABLE)
     await assert.rejects(router.call({ ...REQUEST, id: 'mine', timeoutMs: 200 }), { name: 'OutcomeUnknown' })
   })
 
   it('N14: an unknown outcome stays unknown if a later attempt fails with a final error', async () => {
     for (const later of ['Retired', 'NoSuchMethod', 'WouldBlock', 'ApplicationError'] as const) {
       const answer: Answer = (message, attempt) => fail(attempt === 1 ? 'OutcomeUnknown' : later)(message, attempt)
-      const { router } = scripted({ a: answer })
+      const { router } = scripted({ a: answer }, REPEATABLE)
       const call = router.call({ ...REQUEST, id: 'mine' })
       await assert.rejects(call, { name: 'OutcomeUnknown', message: new RegExp(later) })
     }
