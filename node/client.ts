@@ -39,7 +39,6 @@ import { protocolOf } from './peer/network/wire.ts'
 import { type KeptData, keptDataSchema } from './peer/status/applications/kept-copies.ts'
 import type { History } from './peer/status/report/history.ts'
 import type { PeerStatus, Status, StatusRequest } from './peer/status/report/status.ts'
-import type { StrayWriteWarnings } from './peer/status/report/stray-writes.ts'
 import type { PageReader } from './peer/status/report/whole-log.ts'
 
 export interface ClientInit {
@@ -236,7 +235,9 @@ class LightClient implements Client {
   /** The peers of the last status, which are tried if no configured peer responds. */
   #fallbacks: readonly PeerStatus[] = []
   #statusAt = Number.NEGATIVE_INFINITY
-  #hostingCache: { status: Status | undefined; className: string; to: unknown; known: Candidate[] } | undefined
+  #hostingCache:
+    | { status: Status | undefined; className: string; version: number; to: unknown; known: Candidate[] }
+    | undefined
   #requestedStatus: Promise<Status> | undefined
   /** The error from the last failed status request. */
   #refusal: unknown
@@ -244,7 +245,6 @@ class LightClient implements Client {
   #rosters: ReadonlyMap<string, Rosters> | undefined
   #rostersAt = Number.NEGATIVE_INFINITY
   #requestedRosters: Promise<void> | undefined
-  #strayWrites: Promise<StrayWriteWarnings> | undefined
 
   constructor(
     wires: Wires,
@@ -286,14 +286,6 @@ class LightClient implements Client {
   }
 
   #route(request: CallRequest): Promise<Value> {
-    const status = this.#status
-    if (request.to === undefined && status !== undefined) {
-      // Imported lazily, because the command line never needs it.
-      this.#strayWrites ??= import('./peer/status/report/stray-writes.ts').then(
-        (module) => new module.StrayWriteWarnings(this)
-      )
-      void this.#strayWrites.then((warnings) => warnings.check(status, request))
-    }
     this.#declarations.prefetch(request.version)
     return this.#router.call(request)
   }
@@ -441,7 +433,6 @@ class LightClient implements Client {
 
   async close(): Promise<void> {
     await this.#calls.close()
-    await (await this.#strayWrites)?.settled()
     await this.#declarations.settled()
     await this.#control?.close()
     await this.#end()
@@ -573,47 +564,65 @@ class LightClient implements Client {
     return hasDeclined(peer, called.object, newest.version)
   }
 
-  #candidates(className: string, version: number, to: NonNullable<CallTarget['to']>): Candidate[] {
-    const known = this.#hosting(className, to)
+  #candidates(className: string, version: number, to: CallTarget['to']): Candidate[] {
+    const known = this.#hosting(className, version, to)
     // While no known peer serves the version, each round of the router refreshes the status.
     const served = known.some(({ serving, serves }) => serving && serves[0] <= version && version <= serves[1])
     // Refreshing here lets a call that retries for a long time learn the new addresses of peers.
     const ageMs = performance.now() - this.#statusAt
     if (ageMs > STALE_MS || (!served && ageMs > UNSERVED_STALE_MS)) void this.#refreshStatus()
     if (known.length > 0) return known
+    if (to === undefined && this.#isComingElsewhere(className, version)) return known
     if (typeof to === 'object' && 'group' in to) {
       // Only the status lists the members of a group, and a client that is not admitted to the fleet gets no status.
       if (this.#status !== undefined || !isNotAdmitted(this.#refusal)) return known
       throw new CallError('Forbidden', `${this.#refusal.message}; not executed`)
     }
-    // The status names no suitable peer, but the configured peers may still serve the version.
+    // The status names no suitable peer, but the configured peers may still serve the version. A call without a target tries
+    // only the first one, because their data may be separate.
     const given = [...this.#seeds].filter(([peer]) => typeof to !== 'object' || peer === to.peer)
-    return given.map(([peer, addresses]) => ({ peer, addresses, serving: true, serves: [version, version] as const }))
+    return (to === undefined ? given.slice(0, 1) : given).map(([peer, addresses]) => ({
+      peer,
+      addresses,
+      serving: true,
+      serves: [version, version] as const
+    }))
+  }
+
+  /** Whether other peers know the class, but the first configured peer will never host it. */
+  #isComingElsewhere(className: string, version: number): boolean {
+    const [first] = this.#seeds.keys()
+    const coming = this.#status === undefined ? [] : listCandidates(this.#status, className, version, 'any')
+    return coming.length > 0 && !coming.some(({ peer }) => peer === first)
   }
 
   /** Lists the peers that host a class. The last result is cached, because it stays the same until the status changes. */
-  #hosting(className: string, to: NonNullable<CallTarget['to']>): Candidate[] {
+  #hosting(className: string, version: number, to: CallTarget['to']): Candidate[] {
     const status = this.#status
     const last = this.#hostingCache
-    if (last !== undefined && last.status === status && last.className === className && last.to === to)
-      return last.known
-    const known = (status?.peers ?? []).flatMap((peer) => this.#candidate(peer, className, to))
-    this.#hostingCache = { status, className, to, known }
+    const isSameCall = last?.className === className && last.version === version && last.to === to
+    if (isSameCall && last.status === status) return last.known
+    const known = status === undefined ? [] : listCandidates(status, className, version, to)
+    this.#hostingCache = { status, className, version, to, known }
     return known
   }
+}
 
-  #candidate(peer: PeerStatus, className: string, to: NonNullable<CallTarget['to']>): Candidate[] {
-    if (typeof to === 'object' && ('peer' in to ? to.peer !== peer.peer : to.group !== peer.group)) return []
-    const own = Object.entries(this.#status?.objects ?? {}).find(([, object]) => object.className === className)
-    const lineage = own?.[0] ?? className
-    const { peer: name, addresses } = peer
-    const hosted = peer.objects[lineage]
-    if (hosted !== undefined)
-      return [{ peer: name, addresses, serving: hosted.serving, serves: [hosted.lowest, hosted.highest] }]
-    // The peer may host the class under another name. The router tries such peers last, and they respond with Unavailable if
-    // they do not host it.
-    return own === undefined && Object.keys(peer.objects).length > 0
-      ? [{ peer: name, addresses, serving: false, serves: [0, 0] }]
-      : []
+/** Returns the name of a class's object, which stays the same when the class is renamed. */
+const objectOf = ({ log = [] }: Partial<Pick<Status, 'log'>>, className: string, version: number): string =>
+  log.find((one) => one.version === version)?.classes.find(({ name }) => name === className)?.object ?? className
+
+function listCandidates(status: Status, className: string, version: number, to: CallTarget['to']): Candidate[] {
+  const object = objectOf(status, className, version)
+  const isAddressed = ({ peer, group, left, excluded, objects }: PeerStatus): boolean => {
+    // Only the peers that have data count, because the callee refuses such a call if there are several.
+    if (to === undefined) return !left && !excluded && objects[object]!.version > 0
+    return to === 'any' || ('peer' in to ? to.peer === peer : to.group === group)
   }
+  return status.peers
+    .filter((peer) => Object.hasOwn(peer.objects, object) && isAddressed(peer))
+    .map(({ peer, addresses, objects }) => {
+      const { serving, lowest, highest } = objects[object]!
+      return { peer, addresses, serving, serves: [lowest, highest] }
+    })
 }

@@ -29,6 +29,7 @@ export type CallErrorName =
   | 'NotStateless'
   | 'Forbidden'
   | 'Misplaced'
+  | 'TargetRequired'
 
 const IF_HARMLESS = 'only an observer, or an idempotent method with the same call id'
 
@@ -108,6 +109,11 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
       'The called peer does not serve the versions that the calling peer expected. This error occurs only between peers. The call was not executed.',
     retry: 'peers retry automatically',
     fix: 'No action is needed.'
+  },
+  TargetRequired: {
+    meaning: 'The call has no target, and the hosts of the service have separate data. The call was not executed.',
+    retry: 'no',
+    fix: 'Name a peer, a group or `any`, or declare the service interchangeable.'
   }
 }
 
@@ -124,7 +130,8 @@ const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Unavailable',
   'NoSuchMethod',
   'Forbidden',
-  'Misplaced'
+  'Misplaced',
+  'TargetRequired'
 ])
 /** The errors that end a call from outside, either while it waits or while it runs. */
 export const INTERRUPTIONS: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])

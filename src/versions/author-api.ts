@@ -15,8 +15,8 @@ export interface ObjectStatics {
   /** The classes that this code calls. Each class name maps to the version that this code was written against. */
   calls?: Record<string, number>
   /**
-   * Declares that any member of a group can serve any call, because the members share their data or have none. A gateway then
-   * sends calls to another member while its own peer is not serving.
+   * Declares that any member of a group can serve any call, because the members share their data or have none. A call without a
+   * target may then go to any member.
    * @default false
    */
   interchangeable?: boolean
@@ -80,8 +80,12 @@ export interface GroupTarget {
 }
 
 export interface CallTarget {
-  /** The destination: the peer with this id or name, a member of a group, or any peer that hosts the class. */
-  to?: { peer: string } | GroupTarget | 'any'
+  /**
+   * The destination: the peer with this id or name, a member of a group, or any peer that hosts the class. By default, the call
+   * goes to the object on the caller's own peer, or else to the only host. If several hosts have separate data, it fails with
+   * `TargetRequired`.
+   */
+  to?: { peer: string } | GroupTarget | 'any' | undefined
   /** A stable id for the operation, by which the object can recognize a retry. Only an observer or an idempotent method is retried. */
   id?: string
   /** The timeout for the whole call, including retries, in milliseconds. The default is 10,000. */

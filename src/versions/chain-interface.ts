@@ -9,7 +9,7 @@ export interface OutwardCall {
   version: number
   method: string
   args: Value[]
-  to: NonNullable<CallTarget['to']>
+  to: CallTarget['to']
   callId: string
   /** Whether the caller holds an object's lock, in which case it may call only concurrent methods. */
   held: boolean

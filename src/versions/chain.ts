@@ -665,7 +665,7 @@ export class Chain {
       version,
       method,
       args,
-      to: target.to ?? 'any',
+      to: readTarget(target),
       callId: target.id ?? derived,
       held: frame?.held ?? false,
       position: operation && nestedPosition(this.#ensurePosition(operation), operation.outward),
@@ -713,6 +713,10 @@ function abortable(answer: Promise<Value>, signal: AbortSignal): Promise<Value> 
     answer.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
   })
 }
+
+/** For a call without a target, the stored bundles of programs pass their whole request, in which they have filled in `any`. */
+const readTarget = (target: CallTarget): CallTarget['to'] =>
+  target.to === 'any' && 'class' in target ? undefined : (target.to ?? undefined)
 
 function findCalledVersion(link: Link, className: string): number {
   if (Object.hasOwn(link.interface.calls, className)) return link.interface.calls[className]!

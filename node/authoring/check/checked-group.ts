@@ -252,7 +252,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
   /** The real fleet's peer names are not known here, so an unknown name is mapped to one of the peers that run the class. */
   #resolve(call: OutwardCall): OutwardCall {
     const { to } = call
-    if (to === 'any' || !('peer' in to) || typeof to.peer !== 'string') return call
+    if (typeof to !== 'object' || !('peer' in to) || typeof to.peer !== 'string') return call
     if (this.peers.some(({ peer, name }) => to.peer === peer || to.peer === name)) return call
     const hosts = this.listRoster('', call.class).map(({ peer }) => peer)
     return { ...call, to: { peer: memberOf(to.peer, hosts) } }

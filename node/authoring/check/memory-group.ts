@@ -15,6 +15,8 @@ export interface Lineage {
   /** The versions of the class, oldest first. */
   versions: readonly number[]
   hosts: Hosts
+  /** Whether each peer is known to have its own data. The check cannot tell how many hosts a real fleet has. */
+  hasSeparateData?: boolean
 }
 
 export interface GroupPeer {
@@ -165,8 +167,19 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
     throw refusal ?? new CallError('Unavailable', problem)
   }
 
+  /** Keeps a call without a target with its data, as a fleet does (SPEC N29). */
+  #findHome(caller: GroupPeer, className: string): Peer[] {
+    const hosts = this.#listHosts(className)
+    const own = hosts.filter((peer) => peer === caller)
+    if (own.length > 0) return own
+    if (hosts.length <= 1) return hosts
+    const names = hosts.map(({ name }) => name).join(', ')
+    throw new CallError('TargetRequired', `the hosts of ${className} have separate data: ${names}; name one in "to"`)
+  }
+
   #listCandidates({ host }: GroupObject, { to, class: className }: OutwardCall): readonly Peer[] {
-    if (to === 'any') return this.peers.toSorted((one, other) => Number(other === host) - Number(one === host))
+    if (to === undefined || to === 'any')
+      return this.peers.toSorted((one, other) => Number(other === host) - Number(one === host))
     if ('peer' in to) return this.peers.filter(({ peer, name }) => peer === to.peer || name === to.peer)
     const roster = this.listRoster(to.group, className)
     if (to.key === undefined || roster.length === 0) return roster

@@ -7,8 +7,7 @@ import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
 
 /**
- * @param restored the classes whose code a derived rollback restores. If an earlier release packed that code, the rollback stays
- * undeclared too, so that it is routed as that version was.
+ * @param restored the classes whose code a derived rollback restores
  * @param files the upgrade files of earlier versions
  */
 export async function addRoutingFile(
@@ -24,7 +23,6 @@ export async function addRoutingFile(
     if (decodeVersion(upgrades[at]!).server !== undefined) continue
     const former = restored.get(to)
     const before = former && readSharing(former.upgrade, await readFormerText(former.entry, files, ROUTING_FILE))
-    if (before === 'undeclared') continue
     const { interchangeable } = built.declared.get(object)!.statics
     // This is only a warning, because classes written for earlier releases may use the name for their own purposes.
     if (interchangeable === 'invalid')

@@ -177,7 +177,8 @@ function buildLineage(name: string, given: TestClass): TestLineage {
   })
   // A node takes its initial class from an upgrade, so supply a placeholder upgrade that is never run.
   const none = { from: version, to: version + 1, old, new: old, future: null, past: null, transform: null }
-  return { codes: codes.length > 0 ? codes : [none], names, versions, state, hosts }
+  const hasSeparateData = [given, ...upgrades].every((one) => staticsOf(one.object).interchangeable !== true)
+  return { codes: codes.length > 0 ? codes : [none], names, versions, state, hosts, hasSeparateData }
 }
 
 /** Copies a value as if it were sent to another process, and throws if it cannot be sent. */

@@ -5,7 +5,6 @@ import datetime
 import http.client
 import ipaddress
 import json
-import logging
 import math
 import re
 import struct
@@ -252,8 +251,6 @@ _CBOR = 'application/cbor'
 #: After these errors another attempt may succeed.
 _TRANSIENT = {'Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'}
 _PAUSE = 0.25
-#: The warnings of the gateway that have been logged.
-_WARNED: set[str] = set()
 #: The errors that a peer reports without having executed the call.
 _NOT_EXECUTED = __NOT_EXECUTED__
 
@@ -263,13 +260,6 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
     def redirect_request(self, *_: Any, **__: Any) -> None:
         return None
-
-
-def _warn(text: str | None) -> None:
-    """Uses logging, because a filter could make warnings.warn raise an error for a call that has been executed."""
-    if text is not None and text not in _WARNED:
-        _WARNED.add(text)
-        logging.getLogger(__name__).warning('upstart: %s', text)
 
 
 def _is_local(url: str) -> bool:
@@ -290,12 +280,12 @@ class _Client:
         url: str,
         timeout: float = 10,
         headers: dict[str, str] | None = None,
-        to: dict[str, Any] | Callable[[str, list[Any]], dict[str, Any]] | None = None,
+        to: dict[str, Any] | str | Callable[[str, list[Any]], dict[str, Any] | str] | None = None,
     ) -> None:
         """
         timeout: the seconds that each call may take, including its retries.
         headers: additional headers for each request.
-        to: the peer that responds, as in context.object: {'peer': ...} or {'group': ..., 'key': ..., 'roster': ...}.
+        to: the peer that responds, as in context.object: 'any', {'peer': ...} or {'group': ..., 'key': ..., 'roster': ...}.
             With a roster, only the member that owns the key responds. Without a roster, the key is only a preference.
             A function gets the name and the arguments of each call, and returns such a dict.
         """
@@ -336,6 +326,8 @@ class _Client:
         encoder.value(args, 'arguments', 0)
         headers = dict(self._headers)
         to = self._to(method, [None if one is _OMITTED else one for one in given]) if callable(self._to) else self._to
+        if isinstance(to, str):
+            to = {'peer': to} if to == 'any' else _refuse('"to" is neither a dict nor "any"')
         for name, value in (to or {}).items():
             if name not in ('peer', 'group', 'key', 'roster'):
                 _refuse(f'"to" has the unknown field {name}')
@@ -357,13 +349,11 @@ class _Client:
             try:
                 # The peer responds in time, unless it is down.
                 with self._opener.open(request, timeout=left + 1) as response:
-                    _warn(response.headers.get('upstart-warning'))
                     if response.headers.get_content_type() == _CBOR:
                         return _decode(response.read())
                     result = json.load(response)
             except urllib.error.HTTPError as error:
                 with error:
-                    _warn(error.headers.get('upstart-warning'))
                     raise _failure(error.code, error.read().decode(errors='replace')) from None
         except (OSError, ValueError, http.client.HTTPException) as error:
             refused = isinstance(getattr(error, 'reason', error), ConnectionRefusedError)

@@ -10,8 +10,8 @@ import { isPosition } from '../../../src/versions/call-order.ts'
 import { findInexact, HALF_SURROGATE, InexactValue, needsCare } from '../../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
 
-/** Which peers may serve a call. */
-export type Target = NonNullable<CallTarget['to']>
+/** Which peers may serve a call. Without a target, the call stays with its data (SPEC N29). */
+export type Target = CallTarget['to']
 
 export interface Call {
   /** The class that the caller's code was written for, and its version. */
@@ -48,8 +48,10 @@ export interface Call {
    * guards nor sampled. The mark is not accepted from clients.
    */
   isFromRehearsal?: boolean | undefined
-  /** Whether this peer's gateway has received the call without a target (SPEC N29). It is not sent to other peers. */
-  isFromGateway?: boolean | undefined
+  /** Whether the call has no target (SPEC N29). It is not sent to other peers. */
+  isUntargeted?: boolean | undefined
+  /** Whether the caller has picked one of several hosts by itself. The callee refuses the call if they have separate data. */
+  needsSharedData?: boolean | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
 }

@@ -72,6 +72,7 @@ export function sendProblem(response: ServerResponse, problem: Problem, headers:
 const STATUS: Readonly<Record<CallErrorName, number>> = {
   ApplicationError: 422,
   Disallowed: 409,
+  TargetRequired: 400,
   Forbidden: 403,
   NoSuchMethod: 404,
   Retired: 410,
@@ -115,6 +116,8 @@ export function problemOf(error: unknown): Problem {
  */
 export function serviceProblemOf(error: unknown): Problem {
   const problem = problemOf(error)
+  // Visitors cannot name a target, and must not learn the names of the hosts.
+  if (problem.title === 'TargetRequired') return { ...problem, status: 503, title: 'Unavailable' }
   return problem.title === 'ApplicationError' ? { ...problem, status: 500 } : problem
 }
 

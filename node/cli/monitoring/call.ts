@@ -25,12 +25,24 @@ function chooseTarget({ host, group, key, roster }: CallOptions): CallTarget['to
   if (host !== undefined && roster !== undefined) throw conflict('--host and --roster both select the peer to call')
   if (roster !== undefined && (group === undefined || key === undefined))
     throw new Refusal('Usage', '--roster needs both --group and --key')
-  if (host !== undefined) return { peer: host }
+  if (host !== undefined) return host === 'any' ? host : { peer: host }
   if (group !== undefined)
     return { group, ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster }) }
   if (key !== undefined)
     throw new Refusal('Usage', '--key chooses a member of a group', { fix: 'specify the group with --group' })
-  return 'any'
+  return undefined
+}
+
+/**
+ * Keeps a call without a target with the object of the contacted peer (SPEC N29). A fallback does not count, because the same
+ * command would then reach other data whenever the first peer is down.
+ */
+function findOwnPeer(status: Status, request: CallRequest, [first]: readonly string[] = []): CallTarget['to'] {
+  const { peer, peers, log, separateData } = status
+  const { classes } = log.find(({ version }) => version === request.version) ?? {}
+  const object = classes?.find(({ name }) => name === request.class)?.object
+  if (object === undefined || !separateData.includes(object) || !first?.endsWith(peer)) return undefined
+  return peers.some((one) => one.peer === peer && one.objects[object]?.version) ? { peer } : undefined
 }
 
 /**
@@ -73,28 +85,25 @@ async function call(
     timeoutMs: options.timeout,
     ...(options.id === undefined ? {} : { id: options.id })
   }
-  const { result, warning } = await withConnection(connect, options, async (connection) => {
+  const result = await withConnection(connect, options, async (connection) => {
     // Request the status first, because that fails immediately if the peer is down or belongs to another fleet. A call would
     // keep retrying until it timed out.
     const status = await connection.status()
     const built = await buildArguments(connection, status, called, args)
     for (const note of built.notes) printMessage(terminal, `upstart: ${note}`)
     const request: CallRequest = { ...called, args: built.args }
-    const named = options.host === undefined ? to : { peer: await findPeer(options.host, async () => status) }
-    const { warnAboutUntargetedWrite } = await import('./untargeted-write.ts')
-    const warning = to === 'any' ? await warnAboutUntargetedWrite(connection, status, request, args) : undefined
-    // The warning comes first, because a call that fails may have been executed too.
-    if (warning !== undefined) printMessage(terminal, `warning: ${warning.text}; ${warning.fix}`)
-    const result = await connection.call({ ...request, to: named }).catch((error: unknown) => {
-      throw missingVersion(error, request, status.head.version) ?? error
-    })
-    return { result, warning }
+    const named = typeof to === 'object' && 'peer' in to ? { peer: await findPeer(to.peer, async () => status) } : to
+    return await connection
+      .call({ ...request, to: named ?? findOwnPeer(status, request, options.peer) })
+      .catch((error: unknown) => {
+        throw missingVersion(error, request, status.head.version) ?? error
+      })
   })
   const { toJson, toRawOutput } = await import('./call-result.ts')
   const json = toJson(result)
   const text = typeof json === 'string' ? json : JSON.stringify(json, null, 2)
   return {
-    json: { result: json, ...(warning === undefined ? {} : { warning }) },
+    json: { result: json },
     text: result === undefined ? 'done' : text,
     content: toRawOutput(result)
   }
@@ -118,8 +127,7 @@ export const callCommand = defineCommand<CallOptions>({
       'call only the member that the key selects in roster 3'
   },
   answer: {
-    result: 'bytes as `{ base64 }`, large integers as strings',
-    'warning?': 'for a write without a target: `text`, `fix` and `remedy`'
+    result: 'bytes as `{ base64 }`, large integers as strings'
   },
   options: (command) =>
     withFleet(command)
@@ -129,7 +137,7 @@ export const callCommand = defineCommand<CallOptions>({
       .requiredOption('--at <version>', 'version of the service to call', version)
       .option(
         '--host <name>',
-        'call this peer, by its name or the end of its id (default: any peer that serves the version)'
+        'call this peer, by its name or the end of its id, or "any" (default: the contacted peer, or else the only host)'
       )
       .option('--group <group>', 'call a member of this group')
       .option('--key <key>', 'prefer the member of the group that this key selects')

@@ -23,14 +23,14 @@ interface Codec {
 }
 
 export const CALL_HEADERS = {
-  'upstart-group':
-    'The group to send the call to. Default: this peer if it runs the class, and otherwise any peer that does.',
+  'upstart-group': 'The group to send the call to.',
   'upstart-key': 'A routing key that selects a member of the group. If that member is down, another one responds.',
   'upstart-encoded-key':
     "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",
   'upstart-roster':
     "The number of one of the group's rosters. The call goes only to the member that the key selects in that roster.",
-  'upstart-peer': 'The id or name of the peer to send the call to.',
+  'upstart-peer':
+    'The id or name of the peer to send the call to, or "any". Default: this peer if it runs the class, and otherwise the only host.',
   'upstart-deadline': 'The timeout for the call, including retries, in milliseconds. Default: 10000.',
   'upstart-call-id': 'The id of the call. Use the same id for a retry, so that the object can recognise it.'
 } as const
@@ -126,7 +126,8 @@ function parseTarget(headers: IncomingHttpHeaders): CallTarget {
       fix: 'send only one of them'
     })
   const chosen = { ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster: Number(roster) }) }
-  const to = group !== undefined ? { group, ...chosen } : peer === undefined ? 'any' : { peer }
+  const named = peer === undefined || peer === 'any' ? peer : { peer }
+  const to = group === undefined ? named : { group, ...chosen }
   return { to, ...(id === undefined ? {} : { id }), ...(deadline === undefined ? {} : { timeoutMs: Number(deadline) }) }
 }
 

@@ -40,7 +40,7 @@ export class OutgoingCalls {
       const called = { class: className, version, method }
       const answer = async () => {
         const asked = { headers: request.headers, body: await readBody(request), signal: disconnectSignal(response) }
-        const call = ({ args, ...target }: CallRequest) =>
+        const call = ({ class: _, args, ...target }: CallRequest) =>
           inContext(() => this.#context.call(className, method, args, target))
         const { type, body } = await performCall(called, call, asked)
         response.writeHead(200, { 'content-type': type }).end(body)

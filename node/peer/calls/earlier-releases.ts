@@ -13,13 +13,18 @@ export const EARLIER_CLIENT_PROTOCOL = 'call/1.1.0'
 const REHEARSAL_PREFIX = 'upstart-rehearsal:'
 const NOT_EXECUTED = /\b(?:not|before (?:it|the call) was) (?:executed|sent)$/
 
+/** A peer of 0.11.0 cannot be asked to check for shared data, so it serves a call without a target as it always has. */
+export const toEarlierCall = (call: Call): Call => ({
+  ...call,
+  callId: toEarlierId(call),
+  isFromRehearsal: false,
+  needsSharedData: false
+})
+
 /** The id gets the prefix if the call has the mark, and loses it if a client has merely chosen such an id. */
-export function toEarlierCall(call: Call): Call {
-  const { callId, isFromRehearsal } = call
-  if (isFromRehearsal !== true)
-    return callId.startsWith(REHEARSAL_PREFIX) ? { ...call, callId: callId.replace(':', '-') } : call
-  const end = callId.slice(REHEARSAL_PREFIX.length - MAX_CALL_ID_LENGTH)
-  return { ...call, callId: REHEARSAL_PREFIX + end, isFromRehearsal: false }
+function toEarlierId({ callId, isFromRehearsal }: Call): string {
+  if (isFromRehearsal === true) return REHEARSAL_PREFIX + callId.slice(REHEARSAL_PREFIX.length - MAX_CALL_ID_LENGTH)
+  return callId.startsWith(REHEARSAL_PREFIX) ? callId.replace(':', '-') : callId
 }
 
 /** A rehearsal always names a calling object, which the client of a gateway cannot do. */

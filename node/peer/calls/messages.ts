@@ -60,6 +60,7 @@ const isArray = (payload: Uint8Array): boolean => payload[0]! >> 5 === ARRAY
 const HELD = 1
 const OBSERVERS_ONLY = 2
 const FROM_REHEARSAL = 4
+const NEEDS_SHARED_DATA = 8
 const MAX_FLAGS = 2 ** 31 - 1
 
 /** @throws Refusal Malformed */
@@ -88,6 +89,7 @@ function readCall(payload: Uint8Array): CallFrame {
     held: (flags & HELD) !== 0,
     observersOnly: (flags & OBSERVERS_ONLY) !== 0,
     isFromRehearsal: (flags & FROM_REHEARSAL) === 0 ? undefined : true,
+    needsSharedData: (flags & NEEDS_SHARED_DATA) === 0 ? undefined : true,
     entry: entry ?? undefined,
     object: object ?? undefined,
     by: by ?? undefined,
@@ -111,7 +113,10 @@ function readReply(payload: Uint8Array): ReplyFrame {
 export function writeCall(call: Call, id: number): Parts {
   const { entry, object, by, simulates, position } = call
   const flags =
-    (call.held ? HELD : 0) + (call.observersOnly ? OBSERVERS_ONLY : 0) + (call.isFromRehearsal ? FROM_REHEARSAL : 0)
+    (call.held ? HELD : 0) +
+    (call.observersOnly ? OBSERVERS_ONLY : 0) +
+    (call.isFromRehearsal ? FROM_REHEARSAL : 0) +
+    (call.needsSharedData ? NEEDS_SHARED_DATA : 0)
   const timeoutMs = Math.max(0, Math.round(call.timeoutMs))
   const fields: unknown[] = [id, call.class, call.version, call.method, call.callId, timeoutMs, flags]
   if ((entry ?? object ?? by ?? simulates ?? position) !== undefined)

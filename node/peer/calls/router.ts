@@ -1,5 +1,5 @@
 /**
- * Routes a call to a peer that can serve it (SPEC N13, N14, N27, N29). The target may be this peer, any peer that hosts the class,
+ * Routes a call to a peer that can serve it (SPEC N13, N14, N27, N29). The target may be one peer, any peer that hosts the class,
  * or a member of a group. A call that was definitely not executed is retried elsewhere with the same id until its deadline.
  */
 
@@ -53,10 +53,11 @@ export interface RouterInit {
   candidates(className: string, version: number, to: Target): Candidate[]
   /** Returns the ids of the fleet's members that have this name. By default, no peer has a name. */
   peersNamed?(name: string): string[]
-  /** Replaces `candidates` for a call that a gateway has received without a target. */
-  gatewayCandidates?(className: string, version: number): Candidate[]
-  /** Returns a warning if it is risky to send a call without a target to this peer. */
-  warnAbout?(call: Call, peer: string): string | undefined
+  /**
+   * Returns the peers that have the caller's own data, or undefined if the caller does not host the class. A call without a target
+   * goes only to them. By default, the caller hosts nothing.
+   */
+  ownCandidates?(className: string, version: number): Candidate[] | undefined
   /** Returns a group's roster by number, even if it has been superseded. Returns undefined if the roster is not known yet. */
   roster(group: string, number: number): Pick<Roster, 'members' | 'disputed'> | undefined
   /** Returns how a method is declared, or undefined if that is not known. It is asked only after an unknown outcome. */
@@ -78,8 +79,8 @@ export interface RouterInit {
 }
 
 export interface RoutedRequest extends CallRequest {
-  /** Called before each attempt, with the peer that the attempt is sent to, and the result of `warnAbout`. */
-  onAttempt?: ((peer: string, warning?: string) => void) | undefined
+  /** Called before each attempt, with the peer that the attempt is sent to. */
+  onAttempt?: ((peer: string) => void) | undefined
 }
 
 export interface CallCount {
@@ -151,16 +152,7 @@ export class Router {
 
   /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
   call(request: RoutedRequest): Promise<Value> {
-    return this.#call(request, false, request.onAttempt)
-  }
-
-  /** Like `call`, for a client of this peer's gateway. */
-  callFromGateway(request: CallRequest, onAttempt: RoutedRequest['onAttempt']): Promise<Value> {
-    return this.#call(request, true, onAttempt)
-  }
-
-  #call(request: CallRequest, isFromGateway: boolean, onAttempt: RoutedRequest['onAttempt']): Promise<Value> {
-    const { class: className, version, method, to = 'any', id, timeoutMs = DEFAULT_TIMEOUT_MS, signal } = request
+    const { class: className, version, method, to, id, timeoutMs = DEFAULT_TIMEOUT_MS, signal, onAttempt } = request
     let args: Encoded
     try {
       args = encodeArguments(request)
@@ -178,7 +170,9 @@ export class Router {
       timeoutMs,
       held: false,
       observersOnly: false,
-      isFromGateway: isFromGateway && to === 'any',
+      isUntargeted: false,
+      needsSharedData: false,
+      entry: undefined,
       signal
     }
     return this.#route(call, to, onAttempt).then(decoded)
@@ -213,9 +207,7 @@ export class Router {
         for (let index = 0; index < candidates.length; ) {
           const timeoutMs = Math.ceil(attempts.deadline - performance.now())
           if (timeoutMs <= 0) throw expired(attempts)
-          const { peer } = candidates[index]!
-          const warning = to === 'any' ? this.#init.warnAbout?.(call, peer) : undefined
-          onAttempt?.(peer, warning)
+          onAttempt?.(candidates[index]!.peer)
           try {
             const attempted = timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs }
             const value = await this.#attempt(candidates[index]!, attempted)
@@ -238,6 +230,7 @@ export class Router {
   #prepare(call: Call, to: Target): Attempts {
     const { class: className, version, timeoutMs } = call
     call.entry = this.#init.entry?.(className, version)
+    call.isUntargeted = to === undefined
     call.timeoutMs = Math.floor(timeoutMs)
     checkCall(call)
     checkTarget(call, to)
@@ -314,9 +307,8 @@ export class Router {
     const { call } = attempts
     const { self, reachable, calls } = this.#init
     const to = this.#destination(attempts)
-    if (to === undefined) return []
-    const { candidates, gatewayCandidates = candidates } = this.#init
-    const found = (call.isFromGateway === true ? gatewayCandidates : candidates)(call.class, call.version, to)
+    if (to === null) return []
+    const found = this.#findCandidates(call, to)
     const key = typeof to === 'object' && 'group' in to ? to.key : undefined
     const rotation = this.#rotation++
     if (!found.some((one) => isServing(one, call.version))) {
@@ -325,7 +317,7 @@ export class Router {
     }
     if (found.length === 1) return found
     if (found.length === 0) {
-      const what = typeof to === 'string' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`
+      const what = typeof to !== 'object' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`
       const isUnknownName = typeof to === 'object' && 'peer' in to && !LIKE_AN_ID.test(to.peer)
       const fix = isUnknownName ? '; use the full id of a peer, or a name that "upstart status" shows' : ''
       attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this service${fix}`)
@@ -342,17 +334,25 @@ export class Router {
     return ranked.map(({ candidate }) => candidate)
   }
 
-  /** Returns the peer that has a name, or undefined if several peers have it. Names are not unique, so none of them is preferred. */
-  #findNamed(attempts: Attempts, name: string): Target | undefined {
+  /** Only a host is sure to have the bundle that says whether the hosts share their data, so the callee decides (SPEC N29). */
+  #findCandidates(call: Call, to: Target): Candidate[] {
+    const own = to === undefined ? this.#init.ownCandidates?.(call.class, call.version) : undefined
+    const found = own ?? this.#init.candidates(call.class, call.version, to)
+    call.needsSharedData = to === undefined && own === undefined && found.length > 1
+    return found
+  }
+
+  /** Returns the peer that has a name, or null if several peers have it. Names are not unique, so none of them is preferred. */
+  #findNamed(attempts: Attempts, name: string): Target | null {
     const [peer = name, ...others] = this.#init.peersNamed?.(name) ?? []
     if (others.length === 0) return { peer }
     const problem = `several peers are named ${name}; use the id of one of them: ${[peer, ...others].join(', ')}`
     attempts.refusal = new CallError('Unavailable', `${nameOf(attempts.call)}: ${problem}`)
-    return undefined
+    return null
   }
 
-  /** Returns the target, resolving a name, or a key and a roster, to a single peer. Returns undefined if that is not possible. */
-  #destination(attempts: Attempts): Target | undefined {
+  /** Returns the target, resolving a name, or a key and a roster, to a single peer. Returns null if that is not possible. */
+  #destination(attempts: Attempts): Target | null {
     const { to, call } = attempts
     if (typeof to === 'object' && 'peer' in to && !LIKE_AN_ID.test(to.peer)) return this.#findNamed(attempts, to.peer)
     if (!isPinned(to)) return to
@@ -366,7 +366,7 @@ export class Router {
         ? `is not known here; ${formatOption(option('repair', "if the fleet's history does not list the roster", publish))}`
         : 'is disputed because two signed commands list different members for it; use another roster'
     attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: roster ${roster} of group ${group} ${reason}`)
-    return undefined
+    return null
   }
 
   /** Counts a call. This is also used for calls that bypass the router. */

@@ -12,10 +12,10 @@ export const ROUTING_FILE = 'upstart-routing.json'
  * - `separate`: each peer has its own data.
  * - `interchangeable`: any member of a group can serve any call. The peers without a group count as one group.
  * - `replicated`: the same, except that a peer without a group has its own data.
- * - `undeclared`: an earlier release packed the version, so its author could not say.
+ * - `stateless`: an application without `data`, whose requests any peer can serve.
  * - `unknown`: the declaration cannot be read here.
  */
-export type Sharing = 'separate' | 'interchangeable' | 'replicated' | 'undeclared' | 'unknown'
+export type Sharing = 'separate' | 'interchangeable' | 'replicated' | 'stateless' | 'unknown'
 
 /** Unknown fields are ignored, so that later releases can add some. */
 const fileSchema = z.object({ classes: z.record(z.string(), z.object({ interchangeable: z.boolean() })) })
@@ -30,26 +30,13 @@ export function readSharing(upgrade: Pick<ClassUpgrade, 'to' | 'interface'>, tex
   // Every release has given this method to the subclasses of `Replicated`.
   if (Object.hasOwn(upgrade.interface.methods, 'replicaVote')) return 'replicated'
   if (declared === true) return 'interchangeable'
-  return classes === undefined && text !== null ? 'unknown' : 'undeclared'
+  return classes === undefined && text !== null ? 'unknown' : 'separate'
 }
 
-/** A peer that runs a class, with the declaration of the version that it runs. */
-export interface DataHolder {
-  group: string | null
-  sharing: Sharing
-}
+/** Whether the other members of a peer's group have that peer's data. */
+export const sharesData = (sharing: Sharing, group: string | null): boolean =>
+  sharing === 'interchangeable' || sharing === 'stateless' || (sharing === 'replicated' && group !== null)
 
-export const sharesData = ({ group, sharing }: DataHolder): boolean =>
-  sharing === 'interchangeable' || (sharing === 'replicated' && group !== null)
-
-/** Returns true unless a write to any one of these peers is known to be readable on all of them. */
-export const haveSeparateData = (holders: readonly DataHolder[]): boolean =>
-  holders.length > 1 && !holders.every((one) => sharesData(one) && one.group === holders[0]!.group)
-
-export const describeUntargetedWrite = (className: string, method: string): string =>
-  `${className}.${method} was called without a target, but the peers that run ${className} are not known to share their data, so a later call may not find this write`
-
-export const DECLARE_INTERCHANGEABLE = {
-  when: 'if the peers form one group and any member can serve any call',
-  text: 'declare the class "interchangeable" in its next version (docs/tasks/clients.md)'
-} as const
+/** Returns true if a write to any peer of these groups is known to be readable on all of them. */
+export const haveSameData = (sharing: Sharing, groups: readonly (string | null)[]): boolean =>
+  sharing === 'stateless' || groups.every((group) => sharesData(sharing, group) && group === groups[0])

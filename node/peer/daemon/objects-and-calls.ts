@@ -85,7 +85,7 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
   const nameOf = (peer: string): string => core.annexOf(peer).name ?? shortPeer(peer)
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
-  const locality = createLocality(below, (object) => objects.hasDied(object))
+  const locality = new Locality({ core, group: below.options.group, bundles: below.bundles, changes })
   const site = createSite(below, {
     restores: () => platform.applications,
     outward: (object) => ({
@@ -107,7 +107,7 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
     below,
     site,
     () => objects,
-    () => createDirectCalls(below, calls, serve)
+    () => createDirectCalls(below, calls, locality, serve)
   )
   const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
     ...platform.supervision,
@@ -122,8 +122,8 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
   upcalls.on('run', (command) => objects.run(command))
 
   const authorization = new CallerAuthorization(core)
-  const called = reportCalls(below)
-  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post, attributed })
+  const shared = { authorization, objects, locality, changes, post, attributed }
+  const incomingCalls = new IncomingCalls({ ...shared, peer: core, called: reportCalls(below) })
   const operatorCalls = new OperatorCalls({ core, authorization, log: below.options.log })
   const serve: Serve = (call) => {
     const { refusal } = conflict
@@ -187,13 +187,6 @@ function findWantedWords(core: Below['core'], serving: ObjectSupervisor['serving
   return undefined
 }
 
-function createLocality(
-  { core, options, bundles, changes, logs }: Below,
-  hasDied: (object: string) => boolean
-): Locality {
-  return new Locality({ core, group: options.group, bundles, changes, hasDied, log: logs.objects })
-}
-
 function createSite(
   { options, host, release, core, loop, logs, settings, annex, bundles }: Below,
   { outward, restores }: Pick<ObjectSite, 'outward'> & { restores(): Restores }
@@ -232,8 +225,8 @@ function createSupervisor(
     ...handlers,
     isConfined: sandbox.bwrap !== null,
     mustEnd: (reason) => upcalls.emit('replaced', reason),
-    isServedElsewhere: (object, { isFromGateway }) =>
-      (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
+    isServedElsewhere: (object, { isUntargeted }) =>
+      (isUntargeted !== true || locality.hasStandIns(object)) &&
       isServedElsewhere(core, object, (peer) => network.reachable(peer)),
     forced: reportForcedStops(logs.objects, loop)
   })
@@ -357,8 +350,7 @@ function createRouter(
     reachable: (peer) => network.reachable(peer),
     candidates: (className, version, to) => candidates(core, className, version, to),
     peersNamed: (name) => peersNamed(core, name),
-    gatewayCandidates: (className, version) => locality.gatewayCandidates(className, version),
-    warnAbout: (call, peer) => locality.warnAbout(call, peer),
+    ownCandidates: (className, version) => locality.ownCandidates(className, version),
     roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
     absence: (className, version) => absenceOf(core, className, version),

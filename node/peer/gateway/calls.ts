@@ -17,7 +17,7 @@ import {
   performCall,
   readBody
 } from '../../library/program/http-call.ts'
-import type { RoutedRequest, Router } from '../calls/router.ts'
+import type { RoutedRequest } from '../calls/router.ts'
 import type { FirstVersion, Pinned } from '../config/http-address.ts'
 import { route } from '../listeners/base-server.ts'
 import type { MemoryBudget } from './memory-budget.ts'
@@ -29,8 +29,6 @@ export type Signatures = Readonly<Record<string, Signature>>
 /** The peer that a gateway calls through. */
 export interface CallingPeer {
   call(request: RoutedRequest): Promise<Value>
-  /** Like `call`, but keeps a call without a target with this peer's data (SPEC N29). @default `call` */
-  callFromGateway?: Router['callFromGateway']
   interfaceOf(className: string, version: number): Interface | undefined
   /** Returns undefined while the types are not available on this peer. @default no method has declared types */
   signaturesOf?(className: string, version: number): Promise<Signatures | undefined> | Signatures | undefined
@@ -47,15 +45,13 @@ export interface CallingPeer {
   countRefusal(className: string, version: number, refusal: CallError): void
 }
 
-const WARNING_HEADER = 'upstart-warning'
-
 export function addCalls(
   app: FastifyInstance,
   pinned: Pinned,
-  peer: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf' | 'signaturesOf' | 'runningSignaturesOf'>,
+  peer: Pick<CallingPeer, 'call' | 'interfaceOf' | 'signaturesOf' | 'runningSignaturesOf'>,
   budget: MemoryBudget
 ): void {
-  const { call, callFromGateway = call, interfaceOf, signaturesOf = (): Signatures => ({}) } = peer
+  const { call, interfaceOf, signaturesOf = (): Signatures => ({}) } = peer
   const className = pinned.class
   app.addHook('onRequest', async (_, reply) => void reply.header('cache-control', 'no-store'))
   route(app, 'GET', '/openapi.json', async () => {
@@ -77,18 +73,11 @@ export function addCalls(
     const body = await readBody(raw, refusal)
     // The call may wait for a long time, so it must not keep more than it uses.
     setUsedBytes(body.length)
-    const onAttempt = (_: string, warning?: string): void => {
-      if (warning !== undefined) reply.header(WARNING_HEADER, warning)
-    }
     const called = { class: className, version: pinned.version, method }
     const signatures = hasCborBody(headers) ? {} : await signaturesOf(className, called.version)
     const standIn = signatures === undefined ? await peer.runningSignaturesOf?.(className, called.version) : undefined
-    const answer = await performCall(
-      called,
-      (request) => callFromGateway(request, onAttempt),
-      { headers, body, signal },
-      CBOR,
-      (args) => decodeArguments(called, args, signatures, standIn)
+    const answer = await performCall(called, call, { headers, body, signal }, CBOR, (args) =>
+      decodeArguments(called, args, signatures, standIn)
     )
     setUsedBytes(body.length + answer.body.length)
     reply.type(answer.type)
@@ -154,12 +143,6 @@ function openApi(
     responses: {
       200: {
         description: 'Result of the method.',
-        headers: {
-          [WARNING_HEADER]: {
-            description: 'Present if a later call may not find this write.',
-            schema: { type: 'string' }
-          }
-        },
         content: {
           'application/json': { schema: schemaOf(declared.get(method)?.result ?? UNKNOWN) },
           'application/cbor': {}

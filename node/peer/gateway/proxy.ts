@@ -101,7 +101,7 @@ export class CalledService implements Service {
         version: pinned.version,
         method: 'http',
         args: [step as unknown as Value],
-        to: peer === null ? 'any' : { peer },
+        to: peer === null ? undefined : { peer },
         onAttempt,
         // A cancellation is sent after the client has disconnected, so the disconnect must not abort it.
         ...(step.step === 'cancel' ? { timeoutMs: CANCEL_MS } : { timeoutMs: Math.max(waitMs, MIN_CALL_MS), signal })

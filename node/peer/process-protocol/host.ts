@@ -126,7 +126,7 @@ export type HostCall = Pick<
   | 'held'
   | 'simulates'
   | 'timeoutMs'
-  | 'isFromGateway'
+  | 'isUntargeted'
   | 'position'
   | 'isFromRehearsal'
 > & {

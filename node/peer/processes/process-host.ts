@@ -76,15 +76,17 @@ const outwardCallSchema = z.strictObject({
   class: nameSchema,
   version: versionSchema,
   method: nameSchema,
-  to: z.union([
-    z.literal('any'),
-    z.strictObject({ peer: z.string().max(200) }),
-    z.strictObject({
-      group: z.string().max(200),
-      key: z.string().max(10_000).optional(),
-      roster: z.number().optional()
-    })
-  ]),
+  to: z
+    .union([
+      z.literal('any'),
+      z.strictObject({ peer: z.string().max(200) }),
+      z.strictObject({
+        group: z.string().max(200),
+        key: z.string().max(10_000).optional(),
+        roster: z.number().optional()
+      })
+    ])
+    .optional(),
   callId: z.string().max(1000),
   held: z.boolean(),
   timeoutMs: z.number().min(0).max(3_600_000),
@@ -228,7 +230,12 @@ export class ProcessHost implements ServerHost {
     const hosted = await this.#start(role, places, log, {
       ...this.#sealHandlers(setting),
       outward: ([request, args]) =>
-        outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
+        outward.call({
+          to: undefined,
+          ...outwardCallSchema.parse(request),
+          args: encodedSchema.parse(args),
+          signal: gone.signal
+        }),
       log: ([message, fields]) => {
         recent?.add(String(message))
         log(String(message), fields)

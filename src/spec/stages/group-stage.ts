@@ -180,7 +180,7 @@ class GroupNode implements Member {
     if (call.class !== old.className && call.class !== next.className)
       return passed(answerOfOther(this.#around.others, sent))
     const { to } = call
-    const callee = to !== 'any' && 'peer' in to ? this.#group.find((one) => one.#peer === to.peer) : this
+    const callee = typeof to === 'object' && 'peer' in to ? this.#group.find((one) => one.#peer === to.peer) : this
     if (callee === undefined || !this.#reaches(callee))
       throw new CallError('Unavailable', `the check has disconnected ${(callee ?? this).#peer} from ${this.#peer}`)
     return passed(await callee.#process!.run(() => callee.#receive(sent)))

@@ -5,11 +5,13 @@ import type { Calls } from '../../calls/connections.ts'
 import { callLocally, Router } from '../../calls/router.ts'
 import type { Serve } from '../../calls/server.ts'
 import type { DirectCalls } from '../platform.ts'
+import type { Locality } from './locality.ts'
 import { candidates, entryOf, listHosts, peersNamed } from './service-directory.ts'
 
 export function createDirectCalls(
   { core, network }: { core: PeerQueries; network: { reachable(peer: string): boolean } },
   calls: Pick<Calls, 'call' | 'inFlight'>,
+  locality: Pick<Locality, 'ownCandidates'>,
   local: Serve
 ): DirectCalls {
   const reachable = (peer: string): boolean => network.reachable(peer)
@@ -21,6 +23,10 @@ export function createDirectCalls(
         attempt: hooks.attempt,
         reachable,
         candidates: (name, version, to) => hooks.candidates(candidates(core, name, version, to), name, version),
+        ownCandidates: (name, version) => {
+          const own = locality.ownCandidates(name, version)
+          return own && hooks.candidates(own, name, version)
+        },
         peersNamed: (name) => peersNamed(core, name),
         roster: (group, number) => core.statements.roster(group, number),
         entry: (name, version) => entryOf(core, name, version)

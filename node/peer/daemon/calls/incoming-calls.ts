@@ -18,6 +18,7 @@ import type { AnsweredCount } from '../../status/report/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
+import type { Locality } from './locality.ts'
 import { maxWaitMs } from './object-service.ts'
 import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
@@ -38,6 +39,7 @@ export interface IncomingCallsInit {
   peer: PeerQueries
   authorization: CallerAuthorization
   objects: Pick<ObjectSupervisor, 'call'>
+  locality: Pick<Locality, 'checkSharedData'>
   changes: PeerChanges
   /** @default no call is attributed to a version */
   attributed?: Pick<AttributedCalls, 'count' | 'countRefusal'>
@@ -76,8 +78,9 @@ export class IncomingCalls {
     this.checkAccess(resolved, call)
     this.#checkAdoption(resolved.object)
     if (served === undefined) await this.#awaitSimulationObject(resolved.object, call, deadline)
-    const { peer, objects, attributed } = this.#init
+    const { peer, objects, locality, attributed } = this.#init
     const { object } = resolved
+    if (call.needsSharedData === true) locality.checkSharedData(object, call)
     const { from, by } = call
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call

@@ -234,7 +234,6 @@ async function callingPeer(init: LocalListenersInit, types: GatewayTypes): Promi
   return {
     id: core.id,
     call: (request) => router.call(request),
-    callFromGateway: (request, onAttempt) => router.callFromGateway(request, onAttempt),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
     signaturesOf: (name, version) => types.signaturesOf(name, version),
     runningSignaturesOf: (name, after) => types.runningSignaturesOf(name, after),

@@ -1,52 +1,35 @@
-/** Keeps the calls of a gateway with their data, and finds the writes that may go to the wrong peer (SPEC N29). */
+/** Keeps a call without a target with its data (SPEC N29). */
 
-import type { Logger } from 'pino'
-import { HTTP_METHOD } from '../../../../src/http-method.ts'
+import { CallError } from '../../../../src/errors.ts'
+import { shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
-import { hasLeft, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
-import { formatRemedy, option, step } from '../../../../src/remedy.ts'
+import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
+import {
+  DESCRIPTION_FILE,
+  findWrittenDescription
+} from '../../../../src/upgrade/application/application-description.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
-import type { Call } from '../../../base/encoding/call.ts'
+import { type Call, nameOf } from '../../../base/encoding/call.ts'
 import type { Bundles } from '../../bundles/bundles.ts'
 import type { Candidate } from '../../calls/router.ts'
-import {
-  type DataHolder,
-  DECLARE_INTERCHANGEABLE,
-  describeUntargetedWrite,
-  haveSeparateData,
-  ROUTING_FILE,
-  readSharing,
-  type Sharing,
-  sharesData
-} from '../../calls/sharing.ts'
+import { haveSameData, ROUTING_FILE, readSharing, type Sharing, sharesData } from '../../calls/sharing.ts'
 import type { PeerChanges } from '../peer-changes.ts'
-import { candidates } from './service-directory.ts'
+import { candidates, findHosts } from './service-directory.ts'
 
 export interface LocalityInit {
   core: PeerQueries
   group: string | null
   bundles: Pick<Bundles, 'textIn'>
   changes: Pick<PeerChanges, 'steps'>
-  /** Returns true if the object's process has died, and has been neither replaced nor stopped on purpose since. */
-  hasDied(object: string): boolean
-  log: Pick<Logger, 'warn'>
 }
 
-/** The peers that may serve a gateway's call without a target. */
-type Scope = 'this peer' | 'its group' | 'any peer'
-
-const FIX = formatRemedy([
-  option(
-    'repair',
-    null,
-    step('name a peer or a group, with the option "to" or the header upstart-peer or upstart-group')
-  ),
-  option('replace', DECLARE_INTERCHANGEABLE.when, step(DECLARE_INTERCHANGEABLE.text))
-])
+const MAX_NAMED_HOSTS = 8
+const FIX =
+  'name a peer, a group or "any" with the option "to", the header upstart-peer or --host, or declare the service interchangeable (docs/tasks/clients.md)'
 
 /**
- * Every decision rests on the versions that the peers run, and not on the version of the call, because the running version owns
+ * Every decision rests on the version that this peer runs, and not on the version of the call, because the running version owns
  * the data. A declaration that cannot be read counts as separate data.
  */
 export class Locality {
@@ -54,80 +37,68 @@ export class Locality {
   /** The router does not look at the state of an only candidate. The object's queue makes the call wait. */
   readonly #onlyThisPeer: Candidate[]
   readonly #sharings = new WeakMap<LineageVersion['upgrade'], Sharing>()
-  /** The results of `hasSeparateData`. */
-  readonly #separate = new Map<string, boolean>()
-  /** The candidates in this peer's group, by object. */
-  readonly #members = new Map<string, Candidate[]>()
+  /** The results of `#isShared`. */
+  readonly #shared = new Map<string, boolean>()
+  /** The results of `ownCandidates`, by object. */
+  readonly #own = new Map<string, Candidate[]>()
   #cachedAtStep = -1
-  /** The callers and methods that have been logged. Only declared methods get here, so the set is bounded. */
-  readonly #logged = new Set<string>()
 
   constructor(init: LocalityInit) {
     this.#init = init
     this.#onlyThisPeer = [{ peer: init.core.id, addresses: [], serving: true, serves: [1, Number.POSITIVE_INFINITY] }]
   }
 
-  /** Returns the peers that may serve a call that a gateway has received without a target. */
-  gatewayCandidates(className: string, version: number): Candidate[] {
+  /** Returns this peer and the members that can stand in for it, or undefined if it neither hosts the class nor is going to. */
+  ownCandidates(className: string, version: number): Candidate[] | undefined {
     const { core } = this.#init
     const object = core.resolve(className, version)?.object ?? core.log.schema.lineageOf(className)
-    if (object === undefined) return []
-    const scope = this.scopeOf(object)
-    if (scope === 'this peer') return this.#onlyThisPeer
-    if (scope === 'any peer') return candidates(core, className, version, 'any')
+    if (object === undefined || core.objects.get(object)?.isElsewhere !== false) return undefined
     this.#dropStaleResults()
-    if (!this.#members.has(object)) {
+    if (!this.#own.has(object)) {
       const mayServe = ({ peer }: Candidate) => peer === core.id || this.#canStandIn(core.view.get(peer)!, object)
-      this.#members.set(object, candidates(core, className, version, 'any').filter(mayServe))
+      const listMembers = (): Candidate[] => candidates(core, className, version, undefined).filter(mayServe)
+      this.#own.set(object, this.hasStandIns(object) ? listMembers() : this.#onlyThisPeer)
     }
-    return this.#members.get(object)!
+    return this.#own.get(object)
   }
 
-  scopeOf(object: string): Scope {
-    const { core, group, hasDied } = this.#init
-    const hosted = core.objects.get(object)
-    if (hosted === undefined || hosted.isElsewhere) return 'any peer'
-    const { current, phase } = hosted.state
-    if (current === null) return 'this peer'
-    const sharing = this.#sharingOf(core.log.schemaOf(current.entry).at(object, current.version))
+  /** Whether other members of the group may serve the calls that would go to this peer's object. */
+  hasStandIns(object: string): boolean {
+    const { core, group } = this.#init
+    const phase = core.objects.get(object)?.state.phase
+    if (phase === undefined) return false
     // If the next version has separate data, it would never learn of the writes that other members took during the upgrade.
-    if (BEGUN.has(phase.name) && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate')
-      return 'this peer'
-    // The author of such a version may rely on fail-over, and had no way to declare that.
-    if (sharing === 'undeclared') return hosted.service === 'failing' || hasDied(object) ? 'any peer' : 'this peer'
-    return sharesData({ group, sharing }) ? 'its group' : 'this peer'
+    if (BEGUN.has(phase.name) && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate') return false
+    return sharesData(this.#runningSharing(object), group)
   }
 
-  /** Returns true if it matters which of the known peers receives a write to the object. */
+  /** Returns true if it matters which of the known hosts receives a write, as far as this peer's own object shows. */
   hasSeparateData(object: string): boolean {
-    const { core } = this.#init
-    this.#dropStaleResults()
-    if (!this.#separate.has(object)) {
-      const hosts = core.records().filter((one) => !hasLeft(one) && (one.objects[object]?.version ?? 0) > 0)
-      this.#separate.set(object, haveSeparateData(hosts.map((one) => this.#holderOf(one, object))))
-    }
-    return this.#separate.get(object)!
+    return findHosts(this.#init.core, object).length > 1 && !this.#isShared(object)
   }
 
-  /**
-   * Checks a call without a target that is about to be sent to a peer. Returns a warning if the call is a write that a later call
-   * may not find, and logs that warning once.
-   */
-  warnAbout({ class: className, version, method, by, isFromGateway }: Call, peer: string): string | undefined {
-    const { core, log } = this.#init
-    // Only the program knows which of its HTTP requests are writes.
-    if (method === HTTP_METHOD || (isFromGateway === true && peer === core.id)) return undefined
-    const resolved = core.resolve(className, version)
-    if (resolved?.upgrade.interface.methods[method]?.kind !== 'mutator') return undefined
-    const { object } = resolved
-    if (!this.hasSeparateData(object) || (isFromGateway === true && this.scopeOf(object) === 'its group'))
-      return undefined
-    const problem = describeUntargetedWrite(className, method)
-    const caller = by ?? (isFromGateway === true ? 'a gateway' : 'the embedding program')
-    const key = `${caller} ${className} ${method}`
-    if (!this.#logged.has(key)) log.warn({ caller, class: className, version, method, fix: FIX }, problem)
-    this.#logged.add(key)
-    return `${problem}; ${FIX}`
+  /** Checks a call whose caller has picked this peer out of several hosts. @throws CallError TargetRequired */
+  checkSharedData(object: string, call: Omit<Call, 'signal'>): void {
+    if (this.#isShared(object)) return
+    const { core } = this.#init
+    const names = findHosts(core, object).map(({ peer }) => core.annexOf(peer).name ?? shortPeer(peer))
+    const more = names.length > MAX_NAMED_HOSTS ? ` and ${names.length - MAX_NAMED_HOSTS} more` : ''
+    const hosts = names.sort().slice(0, MAX_NAMED_HOSTS).join(', ') + more
+    throw new CallError(
+      'TargetRequired',
+      `${nameOf(call)} has no target, but its hosts have separate data: ${hosts}; ${FIX}`
+    )
+  }
+
+  /** Each host answers for its own version, because this peer may no longer have the bundle of a host that lags behind. */
+  #isShared(object: string): boolean {
+    const { core, group } = this.#init
+    this.#dropStaleResults()
+    if (!this.#shared.has(object)) {
+      const groups = [group, ...findHosts(core, object).map((one) => one.group)]
+      this.#shared.set(object, haveSameData(this.#runningSharing(object), groups))
+    }
+    return this.#shared.get(object)!
   }
 
   /** What was derived from the records stays valid until the core's next step. */
@@ -135,18 +106,21 @@ export class Locality {
     const { steps } = this.#init.changes
     if (this.#cachedAtStep === steps) return
     this.#cachedAtStep = steps
-    this.#separate.clear()
-    this.#members.clear()
+    this.#shared.clear()
+    this.#own.clear()
   }
 
   /** A record may be stale, so the version that the member is about to install counts too. */
-  #canStandIn(record: PeerRecord, object: string): boolean {
-    if (record.group !== this.#init.group || !sharesData(this.#holderOf(record, object))) return false
-    return this.#sharingAt(object, record.objects[object]!.target) !== 'separate'
+  #canStandIn({ group, objects }: PeerRecord, object: string): boolean {
+    const { version, target } = objects[object]!
+    if (group !== this.#init.group || !sharesData(this.#sharingAt(object, version), group)) return false
+    return this.#sharingAt(object, target) !== 'separate'
   }
 
-  #holderOf({ group, objects }: PeerRecord, object: string): DataHolder {
-    return { group, sharing: this.#sharingAt(object, objects[object]!.version) }
+  #runningSharing(object: string): Sharing {
+    const { core } = this.#init
+    const current = core.objects.get(object)?.state.current
+    return this.#sharingOf(current ? core.log.schemaOf(current.entry).at(object, current.version) : undefined)
   }
 
   #sharingAt(object: string, version: number): Sharing {
@@ -155,12 +129,15 @@ export class Locality {
 
   #sharingOf(found: LineageVersion | undefined): Sharing {
     if (found === undefined) return 'unknown'
-    const known = this.#sharings.get(found.upgrade)
+    const { upgrade, entry } = found
+    const known = this.#sharings.get(upgrade)
     if (known !== undefined) return known
-    const text = this.#init.bundles.textIn(found.entry.manifest.bundle.sha256, ROUTING_FILE)
-    const sharing = readSharing(found.upgrade, text)
+    const read = (path: string) => this.#init.bundles.textIn(entry.manifest.bundle.sha256, path)
+    const [description, routing] = [read(DESCRIPTION_FILE), read(ROUTING_FILE)]
+    const isStateless = description != null && findWrittenDescription(description, upgrade.object)?.data?.length === 0
+    const sharing = isStateless ? 'stateless' : readSharing(upgrade, routing)
     // A bundle that is missing or damaged may still arrive.
-    if (typeof text === 'string' && sharing !== 'unknown') this.#sharings.set(found.upgrade, sharing)
+    if (routing !== undefined && sharing !== 'unknown') this.#sharings.set(upgrade, sharing)
     return sharing
   }
 }

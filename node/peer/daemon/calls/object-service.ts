@@ -217,11 +217,6 @@ export class ObjectService {
     return this.#state.name === 'serving' && this.#gate.isOpen ? this.#state.running : undefined
   }
 
-  /** Whether the process has died, and has been neither replaced nor stopped on purpose since. */
-  get hasDied(): boolean {
-    return this.#state.name === 'down' && this.#last !== undefined
-  }
-
   /** How long a server or an application may take to stop, in milliseconds, or 0 for any other object. */
   get stopMs(): number {
     const current = 'running' in this.#state ? [this.#state.running] : []

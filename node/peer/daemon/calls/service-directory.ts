@@ -9,12 +9,7 @@ import type { Candidate } from '../../calls/router.ts'
 import { absence, type KnownClass } from '../../calls/router.ts'
 
 /** Returns the peers that match `to` and host the class, including this peer. A version counts as served if a call would start it. */
-export function candidates(
-  peer: PeerQueries,
-  className: string,
-  version: number,
-  to: NonNullable<CallTarget['to']>
-): Candidate[] {
+export function candidates(peer: PeerQueries, className: string, version: number, to: CallTarget['to']): Candidate[] {
   const { schema } = peer.log
   const object = peer.resolve(className, version)?.object ?? schema.lineageOf(className)
   if (object === undefined) return []
@@ -24,7 +19,7 @@ export function candidates(
   for (const { record } of peer.view.all()) {
     if (typeof to === 'object' && 'peer' in to && to.peer !== record.peer) continue
     if (typeof to === 'object' && 'group' in to && to.group !== record.group) continue
-    if (hasLeft(record)) continue
+    if (hasLeft(record) || (to === undefined && peer.statements.excludedAnywhere(record.peer))) continue
     // Use this peer's live state, because the view only has the record that was last published.
     const hosted = (record.peer === peer.id ? peer.versionVector : record.objects)[object]
     if (hosted === undefined || hosted.version === 0) continue
@@ -41,6 +36,16 @@ export function candidates(
   return found
 }
 
+/** Returns the records of the members that have installed an object. */
+export function findHosts(peer: PeerQueries, object: string): PeerRecord[] {
+  const hasInstalled = (record: PeerRecord): boolean =>
+    ((record.peer === peer.id ? peer.versionVector : record.objects)[object]?.version ?? 0) > 0
+  return peer.view
+    .all()
+    .map(({ record }) => record)
+    .filter((record) => hasInstalled(record) && !hasLeft(record) && !peer.statements.excludedAnywhere(record.peer))
+}
+
 /** Returns the known peers that have installed a class, in the order of their ids, so that all callers get the same list. */
 export function listHosts(
   peer: PeerQueries,
@@ -50,12 +55,8 @@ export function listHosts(
 ): GroupMember[] {
   const object = peer.resolve(className, version)?.object ?? peer.log.schema.lineageOf(className)
   if (object === undefined) return []
-  const hasInstalled = (record: PeerRecord): boolean =>
-    ((record.peer === peer.id ? peer.versionVector : record.objects)[object]?.version ?? 0) > 0
-  return peer.view
-    .all()
-    .filter(({ record }) => hasInstalled(record) && !hasLeft(record) && !peer.statements.excludedAnywhere(record.peer))
-    .map(({ record }) => record.peer)
+  return findHosts(peer, object)
+    .map((record) => record.peer)
     .sort()
     .map((id) => ({ peer: id, self: id === peer.id, reachable: id === peer.id || reachable(id) }))
 }
@@ -83,12 +84,8 @@ export const peersNamed = (peer: PeerQueries, name: string): string[] =>
  * the state is being returned to a service. In both cases, calls wait on this peer. Each peer may have its own state, so writes
  * that were sent elsewhere would be missing on this peer.
  */
-function pendingLocalCandidate(
-  peer: PeerQueries,
-  object: string,
-  to: NonNullable<CallTarget['to']>
-): Candidate | undefined {
-  const isAddressed = to === 'any' || ('peer' in to && to.peer === peer.id)
+function pendingLocalCandidate(peer: PeerQueries, object: string, to: CallTarget['to']): Candidate | undefined {
+  const isAddressed = typeof to !== 'object' || ('peer' in to && to.peer === peer.id)
   const hosted = peer.objects.get(object)
   const isReturned = peer.adoptions.get(object)?.step === 'returned'
   const isToCome = hosted !== undefined && hosted.state.current === null && !hosted.isElsewhere

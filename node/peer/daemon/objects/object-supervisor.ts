@@ -261,10 +261,6 @@ export class ObjectSupervisor {
     this.#hosted(object).service.countRefusal(version, error)
   }
 
-  hasDied(object: string): boolean {
-    return this.#hosted(object).service.hasDied
-  }
-
   /** Returns the process that is accepting calls, or undefined while the object is stopped. */
   serving(object: string): Running | undefined {
     return this.#hosted(object).service.running

@@ -790,7 +790,7 @@ export interface Status {
   served: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
   /** The calls from this node that local adapters translated, because the other node does not serve the version. */
   guests: CallerSideCount[]
-  /** The objects whose peers are not known to share their data. */
+  /** The objects that have several hosts, unless the peer's own object shares its data with them. */
   separateData: string[]
   /** How hosted code is confined: `bwrap` or `none`. */
   sandbox: string

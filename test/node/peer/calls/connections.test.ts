@@ -434,6 +434,7 @@ describe('calls: frames', () => {
       held: fc.boolean(),
       observersOnly: fc.boolean(),
       isFromRehearsal: fc.constantFrom(undefined, true),
+      needsSharedData: fc.constantFrom(undefined, true),
       entry: fc.constantFrom(undefined, '0123456789abcdef'),
       object: fc.option(name, { nil: undefined }),
       by: fc.option(name, { nil: undefined }),

@@ -319,6 +319,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       ...{ args: z.array(z.unknown()), callId: z.string().min(1).max(200), held: z.boolean() },
       ...{ timeoutMs: z.int().min(0).max(86_400_000), observersOnly: z.boolean() },
       isFromRehearsal: z.literal(true).optional(),
+      needsSharedData: z.literal(true).optional(),
       entry: z.string().length(16).optional(),
       position: z
         .string()

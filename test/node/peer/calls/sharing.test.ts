@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { haveSeparateData, readSharing, type Sharing } from '../../../../node/peer/calls/sharing.ts'
+import { haveSameData, readSharing, type Sharing } from '../../../../node/peer/calls/sharing.ts'
 
 const classWith = (method: string) => ({
   to: 'Cart',
@@ -13,8 +13,8 @@ describe('the declaration that members are interchangeable', () => {
     for (const [text, ...expected] of [
       [declaring(true), 'interchangeable', 'replicated'],
       [declaring(false), 'separate', 'separate'],
-      [null, 'undeclared', 'replicated'],
-      ['{"classes":{}}', 'undeclared', 'replicated'],
+      [null, 'separate', 'replicated'],
+      ['{"classes":{}}', 'separate', 'replicated'],
       [undefined, 'unknown', 'replicated'],
       [declaring('yes'), 'unknown', 'replicated'],
       ['{"classes', 'unknown', 'replicated']
@@ -28,9 +28,10 @@ describe('the declaration that members are interchangeable', () => {
 
   it('holds only within one group', () => {
     const isSeparate = (sharing: Sharing, ...groups: (string | null)[]) =>
-      haveSeparateData(groups.map((group) => ({ group, sharing })))
-    for (const sharing of ['separate', 'undeclared', 'unknown'] as const)
-      assert.deepEqual([isSeparate(sharing, 'g'), isSeparate(sharing, 'g', 'g')], [false, true])
+      !haveSameData(sharing, groups)
+    for (const sharing of ['separate', 'unknown'] as const)
+      assert.equal(isSeparate(sharing, 'g', 'g'), true)
+    assert.equal(isSeparate('stateless', 'g', 'h', null), false)
     for (const sharing of ['interchangeable', 'replicated'] as const)
       assert.deepEqual([isSeparate(sharing, 'g', 'g'), isSeparate(sharing, 'g', 'h')], [false, true])
     assert.deepEqual([isSeparate('interchangeable', null, null), isSeparate('replicated', null, null)], [false, true])
