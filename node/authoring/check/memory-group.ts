@@ -178,6 +178,8 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
   }
 
   #listCandidates({ host }: GroupObject, { to, class: className }: OutwardCall): readonly Peer[] {
+    if (to === undefined && this.lineages.some((one) => one.hasSeparateData && one.names.includes(className)))
+      return this.#findHome(host, className)
     if (to === undefined || to === 'any')
       return this.peers.toSorted((one, other) => Number(other === host) - Number(one === host))
     if ('peer' in to) return this.peers.filter(({ peer, name }) => peer === to.peer || name === to.peer)

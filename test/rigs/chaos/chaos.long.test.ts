@@ -7,7 +7,7 @@ describe('scripts/chaos', () => {
     const report = await chaos({ rounds: 12, versions: 3, seed: 7, peers: 3 }, (line) => said.push(line))
     assert.deepEqual(report.lost, [], said.join('\n'))
     assert.deepEqual(report.twice, [])
-    assert.ok(Math.max(...Object.values(report.unknown)) > 0, 'a fault has met a call')
+    assert.ok(Math.max(...Object.values(report.cut)) > 0, 'a fault has met a call')
     const { faults, acknowledged, reads } = report
     assert.ok(faults.length >= 12 && acknowledged > 100 && reads > 300, JSON.stringify(report))
     assert.ok(new Set(faults.map(({ fault }) => fault)).size >= 3, said.join('\n'))

@@ -92,8 +92,8 @@ async function runRounds(): Promise<boolean> {
   const { faults, lost, failures, acknowledged, inDoubt, repeated, reads, retries, hasDisks } = report
   for (const text of lost) console.log(`LOST  ${text}`)
   for (const token of report.twice) console.log(`TWICE  the call ${token} has run more than once`)
-  const unknown = Object.entries(report.unknown).map(([entrance, count]) => `${entrance} ${count}`)
-  console.log(`calls with an unknown outcome, which must not run again: ${unknown.join(', ')}`)
+  const cut = Object.entries(report.cut).map(([entrance, count]) => `${entrance} ${count}`)
+  console.log(`mutators that a fault has cut off, and that must not run again: ${cut.join(', ')}`)
   for (const [text, count] of failures) console.log(`${count} calls failed: ${text}`)
   if (!hasDisks) console.log('no disk was full: mounting small ones needs root')
   const kinds = Map.groupBy(faults, ({ fault }) => fault)

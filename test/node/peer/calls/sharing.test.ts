@@ -27,10 +27,8 @@ describe('the declaration that members are interchangeable', () => {
   })
 
   it('holds only within one group', () => {
-    const isSeparate = (sharing: Sharing, ...groups: (string | null)[]) =>
-      !haveSameData(sharing, groups)
-    for (const sharing of ['separate', 'unknown'] as const)
-      assert.equal(isSeparate(sharing, 'g', 'g'), true)
+    const isSeparate = (sharing: Sharing, ...groups: (string | null)[]) => !haveSameData(sharing, groups)
+    for (const sharing of ['separate', 'unknown'] as const) assert.equal(isSeparate(sharing, 'g', 'g'), true)
     assert.equal(isSeparate('stateless', 'g', 'h', null), false)
     for (const sharing of ['interchangeable', 'replicated'] as const)
       assert.deepEqual([isSeparate(sharing, 'g', 'g'), isSeparate(sharing, 'g', 'h')], [false, true])

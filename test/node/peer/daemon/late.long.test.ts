@@ -106,7 +106,10 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     await late.close()
     await inject('trivial', 'v3')
     await until('the other one is at version 3', settled(stays, 3))
-    assert.equal(await client.call({ class: 'IntSet', version: 1, method: 'contains', args: [2] }), false)
+    assert.equal(
+      await client.call({ class: 'IntSet', version: 1, method: 'contains', args: [2], to: { peer: stays.id } }),
+      false
+    )
     await client.injectStatement(fleet.statement({ what: 'retire', target: fleet.entries[1]!.hash, callers: false }))
     await until('its past SOs are gone', () => at(stays).lowest === 3)
     const retired = { class: 'IntSet', version: 1, method: 'contains', args: [2], to: { peer: stays.id } }

@@ -53,7 +53,7 @@ describe('upstart leave (real processes, SPEC O12, P11)', function () {
     // No peer waits for the departed peer, and no calls are routed to it.
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'trivial')))
     await until('the two others upgrade', async () => allAt(await client.status(), 'IntSet', 2, 2))
-    await client.call({ class: 'ColorSet', version: 2, method: 'contains', args: [7] })
+    await client.call({ class: 'ColorSet', version: 2, method: 'contains', args: [7], to: 'any' })
 
     const started = await fleet.spawn('p2')
     let http = ''

@@ -1,4 +1,4 @@
-/** SPEC N29: which peer serves the calls of a gateway in each kind of outage, and which writes get a warning. */
+/** SPEC N29: which peer serves a call without a target in each kind of outage, and which calls are refused. */
 
 import assert from 'node:assert/strict'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
@@ -51,7 +51,6 @@ export default class ${name} ${replicated('extends Replicated')} {
 interface Reply {
   status: number
   body: any
-  warning: string | null
 }
 
 /** `home` has the gateways, `member` is in its group, `stranger` is in another group, and `edge` runs no class. */
@@ -73,7 +72,10 @@ class Shop {
     }
     this.member = await fleet.embed('member', 'g0', { labels: { early: 'yes' } })
     this.stranger = await fleet.embed('stranger', 'g1', { labels: { early: 'yes' } })
-    await fleet.embed('edge', 'g2', { classes: ['Other'], gateway: [await listen('edge', 'Cart@1')] })
+    await fleet.embed('edge', 'g2', {
+      classes: ['Other'],
+      gateway: [await listen('edge', 'Cart@1'), await listen('edge-pool', 'Pool@1')]
+    })
     const flags = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`]
     for (const name of ['Cart@1', 'Cart@2', 'Pool@1']) flags.push('--gateway', await listen(name))
     this.home = await fleet.spawn('home', 'g0', fleet.bootstrap, { flags })
@@ -84,10 +86,10 @@ class Shop {
   urlOf = (gateway: string): string => `http://127.0.0.1:${this.#ports.get(gateway)}`
 
   async call(gateway: string, method: string, args: unknown[] = [], more: Record<string, string> = {}): Promise<Reply> {
-    const url = `${this.urlOf(gateway)}/call/${gateway === 'Pool@1' ? 'Pool' : 'Cart'}/${method}`
+    const url = `${this.urlOf(gateway)}/call/${/pool/i.test(gateway) ? 'Pool' : 'Cart'}/${method}`
     const headers = { 'upstart-deadline': String(BOUND_MS), connection: 'close', ...more }
     const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(args) })
-    return { status: response.status, body: await response.json(), warning: response.headers.get('upstart-warning') }
+    return { status: response.status, body: await response.json() }
   }
 
   upstart(...words: string[]): Promise<Ended> {
@@ -175,8 +177,7 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
     )
     await end()
     for (const { body } of hurried) assert.match(body.title ?? 'acknowledged', /^(Unavailable|DeadlineExceeded)$/)
-    for (const reply of await Promise.all(waiting))
-      assert.deepEqual(reply, { status: 200, body: this.home.peer, warning: null })
+    for (const reply of await Promise.all(waiting)) assert.deepEqual(reply, { status: 200, body: this.home.peer })
     if (!gateways.includes('Pool@1')) this.#acknowledged.push(key)
     for (const one of this.#acknowledged) assert.equal((await this.call('Cart@1', 'get', [one])).body, true, one)
   }
@@ -198,7 +199,7 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
   /** Makes several calls, because the router rotates among equal peers. */
   async assertMemberStandsIn(end: () => void): Promise<void> {
     for (let count = 0; count < 4; count++)
-      assert.deepEqual(await this.call('Pool@1', 'put', ['key']), { status: 200, body: this.member.id, warning: null })
+      assert.deepEqual(await this.call('Pool@1', 'put', ['key']), { status: 200, body: this.member.id })
     end()
   }
 }
@@ -223,7 +224,7 @@ describe('the gateway of a peer that runs the class', function () {
       [{ 'upstart-group': 'g0', 'upstart-key': 'key' }, shop.member],
       [{ 'upstart-group': 'g1', 'upstart-key': 'key', 'upstart-roster': '1' }, shop.stranger]
     ] as const)
-      assert.deepEqual(await shop.call('Cart@1', 'put', ['aimed'], target), { status: 200, body: id, warning: null })
+      assert.deepEqual(await shop.call('Cart@1', 'put', ['aimed'], target), { status: 200, body: id })
     assert.equal((await fetch(`${shop.urlOf('Cart@1')}/openapi.json`)).status, 200)
     const read = shop.call('Cart@1', 'get', ['aimed'], { 'upstart-call-id': 'retryable' })
     await shop.assertWaits(end)
@@ -249,70 +250,47 @@ describe('the gateway of a peer that runs the class', function () {
     await shop.assertWaits(() => pause.end())
   })
 
-  it('a gateway that forwards a write warns, and generated clients print the warning once', async () => {
-    const { status, warning } = await shop.call('edge', 'put', ['forwarded'])
-    assert.equal(status, 200)
-    assert.match(warning!, /^Cart\.put was called without a target/)
-    assert.equal((await shop.call('edge', 'get', ['forwarded'])).warning, null)
-    assert.equal((await shop.call('edge', 'put', ['forwarded'], { 'upstart-group': 'g1' })).warning, null)
-
-    const { directory } = shop.fleet
-    const { connectCart } = await writeClients(directory, planOf('Cart', ['put(key: string): string']))
-    const { warn } = console
-    const printed = [] as string[]
-    console.warn = (line) => printed.push(line)
-    try {
-      for (const key of ['one', 'two']) await connectCart(shop.urlOf('edge')).put(key)
-    } finally {
-      console.warn = warn
+  it('N29: a gateway without the class refuses a call without a target, and names the hosts', async () => {
+    for (const method of ['put', 'get']) {
+      const { status, body } = await shop.call('edge', method, ['refused'])
+      assert.deepEqual([status, body.title, body.executed], [400, 'TargetRequired', 'no'])
+      assert.match(body.detail, /separate data: \S+, \S+, \S+;/)
     }
-    assert.deepEqual(printed, [`upstart: ${warning}`])
-    const program = `import sys\nfrom cart import Cart\nsys.stderr = sys.stdout\nfor key in 'ab': Cart('${shop.urlOf('edge')}').put(key)`
-    assert.deepEqual(await runPython(directory, program), printed)
-  })
-
-  it('`upstart call` warns about a write without a target, and its remedy works', async () => {
-    const { out, error } = await shop.upstart('call', 'Cart', 'put', 'typed', '--at', '1', '--json')
-    assert.match(error, /warning: Cart\.put was called without a target/)
-    const { argv } = JSON.parse(out).warning.remedy[0].steps[0].command
-    const aimed = await shop.upstart(...argv.slice(1).map((word: string) => (word === 'PEER' ? shop.home.peer : word)))
-    assert.deepEqual([aimed.out.trim(), aimed.error], [shop.home.peer, ''])
-    assert.equal((await shop.upstart('call', 'Cart', 'get', 'typed', '--at', '1')).error, '')
-  })
-
-  it('`createClient` warns once about a write without a target, even if it is closed at once', async () => {
-    const warned: string[] = []
-    const collect = ({ message }: Error) => void warned.push(message)
-    process.on('warning', collect)
-    try {
-      const client = await createClient({ root: shop.fleet.keys.rootBytes, peers: shop.home.addresses })
-      await client.object('Pool', 1, { to: { group: 'g0' } }).put('aimed')
-      for (const method of ['get', 'put', 'put']) await client.object('Cart', 1)[method]('unaimed')
-      await client.close()
-      await new Promise(setImmediate)
-    } finally {
-      process.off('warning', collect)
-    }
-    assert.deepEqual(
-      warned.map((text) => text.split(',')[0]),
-      ['Cart.put was called without a target']
-    )
-  })
-
-  it('the peer logs one warning for the writes of `context.object` without a target', async () => {
-    const logged = () =>
-      shop.home.stderr.filter((line) => line.includes('without a target')).map((line) => JSON.parse(line))
-    const relay = async (gateway: string, ...args: unknown[]) =>
-      assert.equal((await shop.call(gateway, 'relay', args)).status, 200)
-    await relay('Pool@1', 'put', { to: { group: 'g0' } })
-    for (const method of ['get', 'put', 'put']) await relay('Cart@1', method)
+    for (const { id } of [shop.member, shop.stranger, { id: shop.home.peer }])
+      assert.equal((await shop.call('edge', 'get', ['refused'], { 'upstart-peer': id })).body, false)
     // The members of each group are interchangeable, but there are two groups.
-    await relay('Pool@1', 'put')
-    await until('both are logged', () => logged().length >= 2)
-    assert.deepEqual(
-      logged().map(({ caller, method }) => `${caller} ${method}`),
-      ['Cart put', 'Pool put']
-    )
+    assert.equal((await shop.call('edge-pool', 'put', ['refused'])).body.title, 'TargetRequired')
+    for (const target of [{ 'upstart-group': 'g1' }, { 'upstart-peer': 'any' }] as Record<string, string>[])
+      assert.equal((await shop.call('edge', 'put', ['aimed'], target)).status, 200)
+  })
+
+  it('N29: generated clients get the refusal, and can say "any"', async () => {
+    const { directory } = shop.fleet
+    const url = shop.urlOf('edge')
+    const { connectCart } = await writeClients(directory, planOf('Cart', ['put(key: string): string']))
+    await assert.rejects(connectCart(url).put('one'), { name: 'TargetRequired', executed: 'no' })
+    assert.match(await connectCart(url, { to: 'any' }).put('one'), /^12D3/)
+    const program = `from cart import CallError, Cart
+try: Cart('${url}').put('two')
+except CallError as error: print(error.name, error.executed)
+print(Cart('${url}', to='any').put('two')[:4])`
+    assert.deepEqual(await runPython(directory, program), ['TargetRequired no', '12D3'])
+  })
+
+  it('N29: `upstart call` stays with the contacted peer, but not with a fallback', async () => {
+    const words = ['call', 'Cart', 'put', 'typed', '--at', '1']
+    for (let count = 0; count < 4; count++) assert.equal((await shop.upstart(...words)).out.trim(), shop.member.id)
+    const down = ['--peer', `/ip4/127.0.0.1/tcp/${await freePort()}/p2p/${shop.stranger.id}`]
+    assert.match((await shop.upstart(...words, ...down)).error, /has no target/)
+    assert.equal((await shop.upstart(...words, ...down, '--host', 'any')).code, 0)
+  })
+
+  it('N29: a client is refused, whereas an embedded peer and an object stay on their own peer', async () => {
+    await assert.rejects(shop.client.object('Cart', 1).put('unaimed'), { name: 'TargetRequired', executed: 'no' })
+    await shop.client.object('Cart', 1, { to: 'any' }).put('unaimed')
+    const request = { class: 'Cart', version: 1, method: 'put', args: ['own'] }
+    assert.equal(await shop.stranger.call(request), shop.stranger.id)
+    assert.equal((await shop.call('Cart@1', 'relay', ['put'])).body, shop.home.peer)
   })
 
   it('N29: waits during an upgrade, and for a version that only other peers serve', async () => {
@@ -355,6 +333,31 @@ describe('the gateway of a peer that runs the class', function () {
   })
 })
 
+describe('calls without a target, from peers that do not run the class', function () {
+  this.timeout(2 * BOUND_MS)
+  const fleet = LiveFleet.ofEachTest()
+
+  it('N29: reach the only host, or any member of an interchangeable group', async () => {
+    const [only] = [await fleet.embed('a'), await fleet.embed('b', 'g0', { classes: ['Pool'] })]
+    const edge = await fleet.embed('edge', 'g1', { classes: ['Other'] })
+    const source = await writeSources(join(fleet.directory, 'v1'), {
+      'Cart.js': classSource('Cart', 'separate', fleet.directory),
+      'Pool.js': classSource('Pool', 'interchangeable', fleet.directory),
+      'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
+export default defineUpgrade({ version: 1, description: 'shop', classes: { Cart: { object: './Cart.js' }, Pool: { object: './Pool.js' } } })`
+    })
+    await (await fleet.client()).injectUpgrade(await fleet.pack('shop', source))
+    await until('all serve', () => allAt(edge.status(), 'Cart', 1, 1) && allAt(edge.status(), 'Pool', 1, 2), BOUND_MS)
+    for (const caller of [edge, await fleet.client(edge.addresses())]) {
+      const put = (name: string) => caller.call({ class: name, version: 1, method: 'put', args: ['key'] })
+      assert.equal(await put('Cart'), only.id)
+      const takers = new Set<unknown>()
+      for (let count = 0; count < 4; count++) takers.add(await put('Pool'))
+      assert.ok(takers.size > 0 && !takers.has(edge.id))
+    }
+  })
+})
+
 describe('a gateway, with versions that release 0.3.0 packed', function () {
   this.timeout(2 * BOUND_MS)
   const shop = new Shop()
@@ -365,16 +368,10 @@ describe('a gateway, with versions that release 0.3.0 packed', function () {
     await Promise.all([shop.runs('Cart', 1), shop.runs('Pool', 1)])
   })
 
-  async function assertCrashFailsOver(version: number): Promise<void> {
-    const end = await shop.hold('Cart', () => shop.crash('Cart'))
-    const { body, warning } = await shop.call('Cart@1', 'put', ['moved'])
-    end()
-    assert.ok([shop.member.id, shop.stranger.id].includes(body), JSON.stringify(body))
-    assert.match(warning!, /without a target/)
-    await shop.runs('Cart', version)
-  }
+  const assertCrashWaits = async (): Promise<void> =>
+    shop.assertWaits(await shop.hold('Cart', () => shop.crash('Cart')))
 
-  it('N29: fails over after a crash, with a warning', () => assertCrashFailsOver(1))
+  it('N29: waits after a crash', assertCrashWaits)
 
   it('N29: waits while the peer starts, unless the class is replicated', async () => {
     const endOfPool = await shop.hold('Pool', async () => {
@@ -396,9 +393,9 @@ describe('a gateway, with versions that release 0.3.0 packed', function () {
     await shop.runs('Cart', 2)
   })
 
-  it('N29: fails over after a crash again once a rollback has restored such a version', async () => {
+  it('N29: waits after a crash once a rollback has restored such a version', async () => {
     await shop.undo()
     await shop.runs('Cart', 3)
-    await assertCrashFailsOver(3)
+    await assertCrashWaits()
   })
 })
