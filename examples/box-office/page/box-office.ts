@@ -42,12 +42,12 @@ export class CallError extends Error {
 }
 
 /** With a roster, only the member that owns the key responds. Without a roster, the key is only a preference. */
-export type CallTarget = { peer: string } | { group: string; key?: string; roster?: number }
+export type CallTarget = { peer: string } | { group: string; key?: string; roster?: number } | 'any'
 
 export interface ClientOptions {
   /** The time limit of each call, including its retries. @default 10000 */
   timeoutMs?: number
-  /** The peer that responds, as in context.object. A function chooses it for each call. @default the gateway chooses */
+  /** The peer that responds, as in context.object. A function chooses it for each call. @default the gateway's own peer, or else the only host */
   to?: CallTarget | ((method: string, args: readonly unknown[]) => CallTarget | undefined)
   /** Additional headers for each request. */
   headers?: Readonly<Record<string, string>>
@@ -71,8 +71,6 @@ const CBOR = 'application/cbor'
 /** After these errors another attempt may succeed. */
 const TRANSIENT = ['Unavailable', 'OutcomeUnknown', 'DeadlineExceeded']
 const PAUSE_MS = 250
-/** The warnings of the gateway that have been printed. */
-const WARNED = new Set<string>()
 
 function callerOf(url: string, className: string, { timeoutMs = 10_000, to, headers = {} }: ClientOptions) {
   return async <Result,>(method: string, args: readonly unknown[], traits: MethodTraits = {}): Promise<Result> => {
@@ -104,7 +102,7 @@ function prepare(given: readonly unknown[], to: CallTarget | undefined, further:
   encoder.value(args, 'arguments', 0)
   let { needs } = encoder
   const headers = Object.fromEntries(Object.entries(further).map(([name, value]) => [name.toLowerCase(), value]))
-  for (const [name, value] of Object.entries(to ?? {})) {
+  for (const [name, value] of Object.entries(to === 'any' ? { peer: to } : (to ?? {}))) {
     if (value === undefined && name !== 'key') continue
     if (!['peer', 'group', 'key', 'roster'].includes(name)) refuse('"to" has the unknown field ' + name)
     if (name === 'key' && (typeof value !== 'string' || HALF_OF_PAIR.test(value))) refuse('the key is not a valid string')
@@ -135,11 +133,6 @@ async function attempt(address: string, call: PreparedCall, traits: MethodTraits
       // The peer responds in time, unless it is down.
       signal: AbortSignal.timeout(leftMs + 1_000)
     })
-    const warning = response.headers.get('upstart-warning')
-    if (warning !== null && !WARNED.has(warning)) {
-      WARNED.add(warning)
-      console.warn('upstart: ' + warning)
-    }
     const bytes = new Uint8Array(await response.arrayBuffer())
     if (response.ok && response.headers.get('content-type')?.startsWith(CBOR)) return { result: decodeCbor(bytes) }
     const text = new TextDecoder().decode(bytes)
