@@ -211,7 +211,7 @@ except CallError as error:
       text,
       /list\(query: \{ prefix\?: string; limit: number \}, \.\.\.more: string\[\]\): Promise<Page<Order>>/
     )
-    assert.doesNotMatch(text, /\bany\b/)
+    assert.doesNotMatch(text, /(?<!')\bany\b/)
     const hints = await readFile(join(directory, 'lib/hall.py'), 'utf8')
     assert.match(hints, /class Order\(Base\):\n {4}zone: Zone\n {4}note: NotRequired\[str\]/)
     assert.match(hints, /def isOpen\(self, seat: builtins\.str\) -> builtins\.bool:/)
