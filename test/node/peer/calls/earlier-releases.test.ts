@@ -27,6 +27,7 @@ describe('calls: between releases', () => {
   before(async () => {
     directory = mkdtempSync(join(tmpdir(), 'release-'))
     unpackPrevious(directory)
+    await import(join(directory, 'package/dist/node/base/startup/bundled-dependencies.js'))
     const paths = ['node/peer/calls/connections.js', 'node/base/encoding/encoded-value.js', 'src/errors.js']
     const modules = await Promise.all(paths.map((path) => import(join(directory, 'package/dist', path))))
     releases['0.11.0'] = Object.assign({}, ...modules)
