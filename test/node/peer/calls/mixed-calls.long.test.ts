@@ -42,7 +42,10 @@ describe('calls in a fleet with 0.11.0 (real processes)', function () {
     unpackPrevious(fleet.directory)
     const released = join(fleet.directory, 'package/node')
     await import(join(released, '../dist/node/base/startup/bundled-dependencies.js'))
-    const create = { present: createClient, '0.11.0': (await import(join(released, '../dist/node/index.js'))).createClient }
+    const create = {
+      present: createClient,
+      '0.11.0': (await import(join(released, '../dist/node/index.js'))).createClient
+    }
     for (const release of RELEASES) {
       ports[release] = await freePort()
       const flags = ['--gateway', `Probe@1=127.0.0.1:${ports[release]}`]

@@ -154,7 +154,8 @@ describe('requests of local programs', () => {
         self: null,
         reachable: () => true,
         roster: () => undefined,
-        candidates: (_, __, to) => candidates.filter(({ peer }) => typeof to !== 'object' || ('peer' in to && to.peer === peer)),
+        candidates: (_, __, to) =>
+          candidates.filter(({ peer }) => typeof to !== 'object' || ('peer' in to && to.peer === peer)),
         calls: {
           // The router prefers idle peers, so a cancellation that is routed anew avoids the peer that runs the request.
           inFlight: (peer) => Number(running.has(peer)),
