@@ -341,8 +341,8 @@ describe('calls without a target, from peers that do not run the class', functio
     const [only] = [await fleet.embed('a'), await fleet.embed('b', 'g0', { classes: ['Pool'] })]
     const edge = await fleet.embed('edge', 'g1', { classes: ['Other'] })
     const source = await writeSources(join(fleet.directory, 'v1'), {
-      'Cart.js': classSource('Cart', 'separate', fleet.directory),
-      'Pool.js': classSource('Pool', 'interchangeable', fleet.directory),
+      'Cart.js': classSource('Cart', 'separate'),
+      'Pool.js': classSource('Pool', 'interchangeable'),
       'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: 1, description: 'shop', classes: { Cart: { object: './Cart.js' }, Pool: { object: './Pool.js' } } })`
     })
