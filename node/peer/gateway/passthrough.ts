@@ -31,6 +31,7 @@ import {
 import { type Problem, problemOf, problemResponse, withholdCause } from '../../base/http/problem.ts'
 import { ignoreFailedWrites } from '../../base/http/service-address.ts'
 import { joinTaps, type Tap } from '../../base/http/tap.ts'
+import { ABANDONED_MS } from '../calls/call-counter.ts'
 import type { RequestWatch } from '../calls/request-watch.ts'
 import type { RequestOrder, Turn } from './request-order.ts'
 import { tapBodies, watchResponse } from './watched-response.ts'
@@ -150,6 +151,7 @@ type State = { is: 'reading' } | { is: 'waiting'; abandoned: AbortController } |
 const READING: State = { is: 'reading' }
 const REFUSED: State = { is: 'refused' }
 const CLIENT_LEFT = new CallError('Cancelled', 'the client has disconnected')
+const GIVEN_UP = new CallError('Unavailable', 'the client closed its connection while the request was held')
 const EMPTY = Buffer.alloc(0)
 /** The maximum number of pipelined bytes to read before the current request has been completed. */
 const MAX_UNREAD_BYTES = MAX_HEAD_BYTES
@@ -186,6 +188,8 @@ export class ProxyConnection implements PassedRequest {
    * pause is measured separately.
    */
   #pauses = new ClientPauses(performance.now())
+  /** When the client last sent something. */
+  #receivedAt = 0
   /** The time at which the last exchange ended. */
   #endedAt = 0
 
@@ -325,7 +329,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #receive(bytes: Buffer): void {
-    this.#noteClientProgress()
+    this.#receivedAt = this.#noteClientProgress()
     const state = this.#state
     if (state.is === 'refused') return
     if (state.is === 'passing' && state.socket !== null && this.#unread.length === 0 && takesMore(state)) {
@@ -344,7 +348,15 @@ export class ProxyConnection implements PassedRequest {
       // client has given up waiting.
       this.#noteAbandoned(this.#state)
       this.#passEnd(this.#state)
+    } else if (this.#state.is === 'waiting') {
+      if (performance.now() - this.#receivedAt >= ABANDONED_MS) this.#dropWaiting(this.#state.abandoned)
     } else if (!this.isBusy) this.#client.end()
+  }
+
+  /** Drops a held request whose client has given up, and will probably send it again. A client that is still reading learns why. */
+  #dropWaiting(abandoned: AbortController): void {
+    abandoned.abort()
+    this.#refuse(problemOf(GIVEN_UP))
   }
 
   #noteAbandoned(exchange: Exchange): void {
@@ -367,11 +379,13 @@ export class ProxyConnection implements PassedRequest {
     this.#dropService()
   }
 
-  #noteClientProgress(): void {
+  /** Returns the current time. */
+  #noteClientProgress(): number {
     const now = performance.now()
     if (this.#state.is === 'passing') this.#pauses.move(now)
     // The timeout for a request head starts with its first byte.
     else if (this.#unread.length === 0) this.#pauses.restart(now)
+    return now
   }
 
   /** Applies backpressure. While a request is running, some input is still read, so that a disconnect is noticed. */
@@ -433,6 +447,7 @@ export class ProxyConnection implements PassedRequest {
     const turn = this.#listener.order.takeTurn()
     this.#state = { is: 'waiting', abandoned }
     const route = await this.#listener.settled(abandoned.signal).finally(turn.release)
+    if (abandoned.signal.aborted) return turn.end()
     this.#state = READING
     if (this.#client.destroyed) return turn.end()
     this.#follow(route, head, length, turn)
@@ -441,8 +456,10 @@ export class ProxyConnection implements PassedRequest {
 
   /** Delays a new request until the held requests have passed. It takes no turn itself, so that the queue always drains. */
   async #waitBehind(passed: Promise<void>, head: RequestHead, length: number): Promise<void> {
-    this.#state = { is: 'waiting', abandoned: new AbortController() }
+    const abandoned = new AbortController()
+    this.#state = { is: 'waiting', abandoned }
     await passed
+    if (abandoned.signal.aborted) return
     this.#state = READING
     if (this.#client.destroyed) return
     const route = this.#listener.route()

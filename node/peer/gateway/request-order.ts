@@ -1,7 +1,7 @@
 /**
  * Keeps the requests that have waited for an upgrade in their order of arrival (SPEC Y8).
  *
- * The proxy cannot tell a client that has given up from a client that has only half-closed its connection, so it forwards the
+ * The proxy cannot tell a client that has given up at once from a client that has only half-closed its connection, so it forwards the
  * requests of both. If a newer request overtook such a request, an abandoned write could overwrite an acknowledged write.
  */
 

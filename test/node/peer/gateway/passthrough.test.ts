@@ -11,6 +11,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { connectionPair } from '../../../../node/base/http/connection.ts'
 import { RequestConnection } from '../../../../node/base/http/request-connection.ts'
+import { ABANDONED_MS } from '../../../../node/peer/calls/call-counter.ts'
 import { RequestWatch } from '../../../../node/peer/calls/request-watch.ts'
 import type { CallingPeer } from '../../../../node/peer/gateway/calls.ts'
 import { type Gateway, openGateway } from '../../../../node/peer/gateway/gateway.ts'
@@ -221,6 +222,31 @@ describe('requests that pass through', () => {
     await until('all requests are served', () => events.length === 4)
     assert.deepEqual(events, ['/old', '/old is done', '/second', '/new'])
     assert.match(await text(halfClosed), /^HTTP\/1\.1 200 /)
+  })
+
+  it('Y8 a held request is dropped if its client gives up', async () => {
+    const paths: string[] = []
+    const port = await serve((socket) => {
+      socket.once('data', (bytes) => {
+        paths.push(String(bytes).split(' ')[1]!)
+        socket.end(OK)
+      })
+    })
+    const request = (path: string) => send(port, `POST ${path} HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`)
+    const releases: (() => void)[] = []
+    held = releases
+    const impatient = request('/first-attempt')
+    await until('the request is held', () => releases.length === 1)
+    await delay(2 * ABANDONED_MS)
+    const told = text(impatient.end())
+    await until('the listener has noticed', () => said.some((line) => line.includes('while the request was held')))
+    const patient = request('/second-attempt')
+    await until('both have been held', () => releases.length === 2)
+    held = undefined
+    for (const release of releases) release()
+    await received(patient, 'ok')
+    assert.deepEqual(paths, ['/second-attempt'])
+    assert.match(await told, /^HTTP\/1\.1 503 .*not executed/s)
   })
 
   it('Y8 a connection can switch protocols', async () => {
