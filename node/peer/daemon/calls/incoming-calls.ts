@@ -35,6 +35,8 @@ const EXCLUDED_RETRY_MS = 60_000
 const HOUR_MS = 3_600_000
 const ADOPTION_RETRY_MS = 200
 
+type Caller = Pick<ReceivedCall, 'from' | 'ticket' | 'by' | 'method'>
+
 export interface IncomingCallsInit {
   peer: PeerQueries
   authorization: CallerAuthorization
@@ -232,11 +234,18 @@ export class IncomingCalls {
     return next !== undefined && next.upgrade.future !== null && peer.pieces.isReady(next.entry.manifest.bundle.sha256)
   }
 
-  /** Checks the caller against the access list of the requested version (SPEC A8). */
-  checkAccess(
-    { upgrade: { access, to } }: Pick<Resolved, 'upgrade'>,
-    { from, ticket, by, method }: Pick<ReceivedCall, 'from' | 'ticket' | 'by' | 'method'>
-  ): void {
+  /** Checks the caller against the access list of the requested version, and against a later restriction (SPEC A8). */
+  checkAccess({ object, version, upgrade }: Resolved, call: Caller): void {
+    this.#checkList(upgrade, call)
+    const { objects, log } = this.#init.peer
+    const current = objects.get(object)?.state.current
+    if (current == null || current.version <= version) return
+    const versions = log.schemaOf(current.entry).versions(object)
+    const newest = versions.findLast((one) => Object.hasOwn(one.upgrade.interface.methods, call.method))
+    if (newest !== undefined) this.#checkList(newest.upgrade, call)
+  }
+
+  #checkList({ access, to }: Resolved['upgrade'], { from, ticket, by, method }: Caller): void {
     if (access === undefined) return
     const { peer, authorization } = this.#init
     const { schema } = peer.log
