@@ -11,7 +11,7 @@ import { nestedPosition, positionAt, precedes } from './call-order.ts'
 import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
-import { Link, type LinkInit, wouldBlock } from './link.ts'
+import { type HookName, Link, type LinkInit, wouldBlock } from './link.ts'
 import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 import { type Hold, ObjectLock } from './object-lock.ts'
@@ -21,6 +21,8 @@ import { Waiters } from './waiters.ts'
 
 /** The suggested retry delay after `Unavailable`. It is roughly the time that a node needs to fetch a small bundle or to upgrade. */
 const RETRY_AFTER_MS = 500
+/** After this time, a hook makes the health probes fail, so that the host reports it and restarts the object. */
+const HOOK_LIMIT_MS = 60_000
 /** The default timeout of an outgoing call. The timeout is also limited by the deadline of the incoming call that caused it. */
 const OUTWARD_TIMEOUT_MS = 10_000
 
@@ -68,6 +70,8 @@ export class Chain {
   #drainPosition = ''
   /** The links whose quarantine must be recorded when the current operation finishes, whether or not it succeeds. */
   #quarantined: Link[] = []
+  /** The hook that is running under the lock, and that all calls therefore wait for. */
+  #runningHook: { link: Link; name: HookName; since: number } | undefined
   readonly call = (call: ChainCall): Promise<Value> => toPromise(() => this.answer(call))
 
   constructor(components: ChainComponents, links: LinkInit[]) {
@@ -131,20 +135,25 @@ export class Chain {
   }
 
   /**
-   * Throws if the `health` method of any link throws. It does not take the lock, so that a long-running mutator does not make
+   * Throws if the `health` method of any link throws, or if another hook hangs. It does not take the lock, so that a long-running mutator does not make
    * the object look unhealthy.
    */
   async health(): Promise<void> {
     if (this.#failure !== null) throw this.#failure
+    const hook = this.#runningHook
+    if (hook !== undefined && this.#components.now() - hook.since > HOOK_LIMIT_MS)
+      throw new Error(
+        `${hook.link.title} hangs: its hook ${hook.name}() has not returned within ${HOOK_LIMIT_MS / 1000} s`
+      )
     await this.#checkHealth(this.#links)
   }
 
   async #checkHealth(links: readonly Link[]): Promise<void> {
     for (const link of links) {
-      if (link.fault !== null) continue
+      if (link.fault !== null || !link.hasHook('health')) continue
       const frame = new CallContext(link, newOperation(), 'look', false, true)
       try {
-        await runInContext(frame, () => link.instance!.health?.())
+        await runInContext(frame, () => link.instance!.health!())
       } catch (error) {
         throw new Error(`${link.title} is unhealthy: ${errorMessage(error)}`, { cause: error })
       }
@@ -247,10 +256,9 @@ export class Chain {
   }
 
   async #stopLink(link: Link, operation: Operation): Promise<void> {
-    const stop = link.fault === null ? link.instance?.stop : undefined
-    if (stop === undefined) return
+    if (link.fault !== null) return
     try {
-      await runInContext(new CallContext(link, operation, 'set-up', true, true), () => stop.call(link.instance))
+      await this.#runHook(link, 'stop', operation)
     } catch (error) {
       this.#components.log('stop failed', { link: link.title, error: errorMessage(error) })
       this.#components.threw?.(`${link.title}: stop`, error)
@@ -407,15 +415,28 @@ export class Chain {
         throw new Error(
           `${link.delegate.title} emits no effects, so ${link.title} could not intercept the calls that bypass ${link.delegate.title}`
         )
-      const frame = () => new CallContext(link, operation, 'set-up', true, true)
-      await runInContext(frame(), () => link.instance!.start?.())
+      await this.#runHook(link, 'start', operation)
       if (link.role === 'current' || this.#marks.isStarted(link.version)) return
-      await runInContext(frame(), () => link.instance!.initial?.())
+      await this.#runHook(link, 'initial', operation)
       // The mark is in the same transaction as the writes of `initial`, so a crash cannot make those writes take effect twice.
       this.#marks.start(link.version)
     })
     link.delegate?.dependents.push(link)
     if (link.delegate?.draining.aborted === true) this.#beginDrain([link])
+  }
+
+  /** @param operation the operation in which the hook may set up its link's state */
+  async #runHook(link: Link, name: HookName, operation?: Operation): Promise<void> {
+    if (!link.hasHook(name)) return
+    const run = (): Promise<void> | void => link.instance![name]!()
+    this.#runningHook = { link, name, since: this.#components.now() }
+    try {
+      await (operation === undefined
+        ? run()
+        : runInContext(new CallContext(link, operation, 'set-up', true, true), run))
+    } finally {
+      this.#runningHook = undefined
+    }
   }
 
   /** Stops serving a link and all links that depend on it. The caller must hold the lock. */
@@ -453,10 +474,10 @@ export class Chain {
   }
 
   #flush(): Promise<void> | undefined {
-    const links = this.#links.filter((link) => link.fault === null && link.instance?.flush !== undefined)
+    const links = this.#links.filter((link) => link.fault === null && link.hasHook('flush'))
     if (links.length === 0) return undefined
     return (async () => {
-      for (const link of links) await link.instance!.flush!()
+      for (const link of links) await this.#runHook(link, 'flush')
     })()
   }
 

@@ -13,6 +13,9 @@ import { isFormMark, isOwnMethod, listOwnMethods, withoutFormMethods } from './f
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
+/** The optional methods that the chain calls by itself, and without arguments. */
+export type HookName = 'start' | 'initial' | 'flush' | 'health' | 'stop'
+
 export interface LinkInit {
   version: number
   className: string
@@ -193,6 +196,15 @@ export class Link {
     return Object.keys(methods).every(
       (name) => methods[name]!.kind === 'observer' || Object.hasOwn(this.interface.methods, name)
     )
+  }
+
+  /**
+   * Whether the link's code has a hook. An adapter has to offer all methods of its version, and a stored version may have given one
+   * the name of a hook. That method is not a hook, or such a version could never be corrected.
+   */
+  hasHook(name: HookName): boolean {
+    if (this.role !== 'current' && Object.hasOwn(this.interface.methods, name)) return false
+    return this.instance?.[name] !== undefined
   }
 
   invoke(method: string, args: Value[]): Promise<Value> | Value {

@@ -31,8 +31,8 @@ import { carriersOf } from '../../library/forms/requests.ts'
 import { createArchive, type FileOnDisk, measureArchive, streamArchive } from '../../peer/bundles/archive.ts'
 import { ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../peer/bundles/rollback.ts'
 import { writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
-import { checkClass, forwardingWarnings, interceptionWarnings } from './checks/interfaces.ts'
-import { newPermissions } from './checks/new-permissions.ts'
+import { checkClass, checkHookNames, forwardingWarnings, interceptionWarnings } from './checks/interfaces.ts'
+import { newPermissions, warnAboutOpenMethods } from './checks/new-permissions.ts'
 import { addDescriptions } from './description-file.ts'
 import { keepWritableRoots } from './earlier-releases.ts'
 import { type Declared, findUpgrade, readDefinition } from './modules/author-modules.ts'
@@ -356,6 +356,20 @@ function checkInterfaces(
   ]
 }
 
+/** Returns warnings. @throws Refusal if a method has the name of a hook */
+function checkMethods(upgrade: ClassUpgrade, inForce: Map<string, ClassInForce>, { parents }: PackOptions): string[] {
+  const { from, to, past } = upgrade
+  checkHookNames(to, upgrade.interface)
+  if (upgrade.future !== null) checkHookNames(`the future adapter of ${to}`, upgrade.future.interface)
+  if (from === null) return []
+  if (past !== null && past !== 'subtype')
+    checkHookNames(`the past adapter of ${to}`, past.interface, inForce.get(from)!.upgrade.interface)
+  return warnAboutOpenMethods(
+    upgrade,
+    parents.map(({ content }) => content)
+  )
+}
+
 /** Returns what the check needs from `upgrade.ts`. @throws Refusal if it names a method that no version of the class has */
 function readCheckFields(
   definitions: readonly ClassDefinition[],
@@ -483,6 +497,8 @@ export async function packBuilt(
     return warnAboutDetour(one, { version, again }, restored) ?? []
   })
   const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
+  // A rollback has to restore its version as it was.
+  if (options.isRollback !== true) warnings.push(...upgrades.flatMap((one) => checkMethods(one, inForce, options)))
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
   const restored = options.isDerived === true ? listRestored(options) : new Map<string, ClassInForce>()
   await addRoutingFile(built, upgrades, restored, options.files ?? [])

@@ -75,6 +75,10 @@ export interface Supervision {
 /** These times are slightly shorter than the timeouts of the hosts of all releases. */
 const USUAL: Supervision = { startMs: 50_000, stopMs: 4_000 }
 
+/** These keys are symbols, because the methods of a program are added to the same class, and may have any name. */
+const LAUNCH = Symbol('launch')
+const REQUEST = Symbol('request')
+
 /** Creates a class whose objects run the given program. @param bundle the directory that contains the program's files */
 export function objectOf(
   program: ObjectProgram,
@@ -90,7 +94,7 @@ export function objectOf(
       checkEarly(program, bundle)
       if (!program.early) return
       early = new ProgramOfClass(context)
-      await early.launch()
+      await early[LAUNCH]()
     }
     static [UNPACK_EARLY] = async ({ directory }: Pick<ObjectContext, 'directory'>): Promise<void> => {
       if (!program.early) await installer?.unpackIn(`${directory}${PACKAGES}`)
@@ -106,7 +110,7 @@ export function objectOf(
   }
   for (const method of Object.keys(program.methods)) {
     const call = function (this: ProgramObject, ...args: Value[]): Promise<Value> {
-      return this.request(method, args)
+      return this[REQUEST](method, args)
     }
     Object.defineProperty(ProgramOfClass.prototype, method, { value: call })
   }
@@ -152,7 +156,7 @@ class ProgramObject implements HostedObject {
   }
 
   async start(): Promise<void> {
-    if (this.#early === undefined) await this.launch()
+    if (this.#early === undefined) await this[LAUNCH]()
     else {
       this.#process = this.#early.#process
       this.#address = this.#early.#address
@@ -169,7 +173,7 @@ class ProgramObject implements HostedObject {
   }
 
   /** Starts the program and waits until it is healthy. If the program is started early, its state is not available yet. */
-  async launch(): Promise<void> {
+  async [LAUNCH](): Promise<void> {
     const { command, files, listen, directory, early } = this.#program
     // Without a private network, the service's usual port is normally taken by the peer, which accepts the service's clients
     // there. Pick a free port in that case.
@@ -266,7 +270,7 @@ class ProgramObject implements HostedObject {
     return this.#program.http ? this.#address : undefined
   }
 
-  async request(method: string, args: Value[]): Promise<Value> {
+  async [REQUEST](method: string, args: Value[]): Promise<Value> {
     const { callId = '' } = this.#context
     const headers = { 'content-type': 'application/json', 'upstart-call-id': callId }
     const body = toJson(args, 'arguments')

@@ -41,7 +41,10 @@ export interface World {
   pass(): number
 }
 
-export async function world(links: LinkInit[], options: { store?: MemoryStore; serve?: boolean } = {}): Promise<World> {
+export async function world(
+  links: LinkInit[],
+  options: { store?: MemoryStore; serve?: boolean; now?: () => number } = {}
+): Promise<World> {
   const store = options.store ?? new MemoryStore()
   const outward: OutwardCall[] = []
   const faults: [number, string][] = []
@@ -74,7 +77,7 @@ export async function world(links: LinkInit[], options: { store?: MemoryStore; s
         timers.add(timer)
         return () => timers.delete(timer)
       },
-      now: () => 0,
+      now: options.now ?? (() => 0),
       newCallId: () => `own-${++calls}`
     },
     links

@@ -55,6 +55,25 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
   return { interface: found.data, intercepts: parsed.data.intercepts ?? [], ...effects }
 }
 
+/** The methods that a peer calls by itself, on a class or on an adapter. A class later serves as the adapter of its own version. */
+const HOOKS = ['start', 'stop', 'flush', 'health', 'initial', 'intercept', 'effects']
+
+/**
+ * @param offered the previous version, whose methods a past adapter has to offer whatever their names
+ * @throws Refusal if a declared method would also run as a hook
+ */
+export function checkHookNames(module: string, { methods }: Interface, offered?: Interface): void {
+  const hook = HOOKS.find((name) => Object.hasOwn(methods, name) && offered?.methods[name] === undefined)
+  if (hook === undefined) return
+  throw new Refusal(
+    'Malformed',
+    `${module}: "methods" lists ${hook}, which is the name of a hook that the peer calls by itself`,
+    {
+      fix: `rename the method, or remove it from "methods" if it is meant as the hook. A class that inherits such a method must override ${hook}() too`
+    }
+  )
+}
+
 /** Describes the methods of `old` that are missing in `next`, or that changed between observer and mutator. */
 export function broken(old: Interface, next: Interface): string[] {
   return Object.entries(withoutFormMethods(old.methods)).flatMap(([name, { kind }]) => {

@@ -1,5 +1,10 @@
 import assert from 'node:assert/strict'
-import { broken, checkClass, readStatics } from '../../../../../node/authoring/pack/checks/interfaces.ts'
+import {
+  broken,
+  checkClass,
+  checkHookNames,
+  readStatics
+} from '../../../../../node/authoring/pack/checks/interfaces.ts'
 import type { ClassDefinition } from '../../../../../src/upgrade/define.ts'
 import type { Interface, Simulation } from '../../../../../src/upgrade/manifest.ts'
 
@@ -132,5 +137,17 @@ describe('interfaces', () => {
     const silent = { ...before, future: so(OLD) }
     const [warning] = checkClass(definition, 2, { ...good, before: silent })
     assert.match(warning!, /^IntSet → ColorSet: .*"effects"/)
+  })
+})
+
+describe('the names of hooks', () => {
+  it('V21: are refused as methods, unless a past adapter has to offer them', () => {
+    for (const name of ['start', 'stop', 'flush', 'health', 'initial', 'intercept', 'effects']) {
+      const declared = typeOf({ queue: 'mutator', [name]: 'mutator' })
+      const refusal = { name: 'Malformed', message: new RegExp(`^Outbox: "methods" lists ${name},`) }
+      assert.throws(() => checkHookNames('Outbox', declared), refusal)
+      assert.throws(() => checkHookNames('Outbox', declared, OLD), refusal)
+      checkHookNames('Outbox', declared, declared)
+    }
   })
 })
