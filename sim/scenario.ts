@@ -132,7 +132,7 @@ export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 export const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
 
 export const isRehearsed = ({ file }: UpgradeAction): boolean =>
-  Object.values(file?.classes ?? {}).some(({ rehearsal }) => deriveRehearsalWish(rehearsal) !== undefined)
+  Object.values(file?.classes ?? {}).some(({ rehearsal }) => deriveRehearsalWish(rehearsal)?.peers !== undefined)
 
 /** Returns the default schedule of an upgrade, followed by its per-lineage schedules. */
 export const schedulesOf = ({ schedule, schedules }: UpgradeAction): Schedule[] => [

@@ -101,6 +101,8 @@ export const WAIT_KINDS = {
   workers: { ...PASSING, isFirm: true },
   /** The peer rehearses the upgrade on a copy of its data. */
   rehearsal: PASSING,
+  /** The peer could not compare its data with that of the new version, and keeps the old one. */
+  comparison: { ...HELD, isFirm: true },
   /** Other peers rehearse a version that no peer runs yet. */
   otherRehearsal: { ...PASSING, awaitsRecords: true, namesSomePeers: true },
   /** The release has not passed its smoke test on its first hosts. If there are none, the peer claims to go first. */

@@ -58,7 +58,18 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
   let rehearsals: RehearsalService
   let adoptions: AdoptionRequests
   return {
-    supervision: { extension: applications.extension, stateGuard, spareCode, openServer: (init) => servers.open(init) },
+    supervision: {
+      extension: applications.extension,
+      stateGuard,
+      spareCode,
+      openServer: (init) => servers.open(init),
+      // The comparisons need the supervisor, so they exist only once all layers do.
+      comparisons: {
+        prepare: (upgrade) => rehearsals.comparisons.prepare(upgrade),
+        watchStart: (object, start) => rehearsals.comparisons.watchStart(object, start),
+        release: (object) => rehearsals.comparisons.release(object)
+      }
+    },
     applications,
     returning,
     get rescueMs() {

@@ -19,7 +19,7 @@ export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immedi
  * - `flaky`: it fails every third request.
  * - `late`: it works for two minutes, and then fails every request on every host.
  * - `crashes`: it exits a few seconds after each start, and `leaks` after 90 s.
- * - `loses-data`: its rehearsal has findings.
+ * - `loses-data`: its migration loses rows on every host.
  * - `destructive`: its `migrateOnce` loses rows, which only the rehearsal of a declared database finds.
  * - `silent`: its responses are wrong but have status 200, so only a smoke test notices.
  */
@@ -58,12 +58,15 @@ export type RequestTrouble = 'errors' | 'partial' | 'visitor' | 'scanner'
 
 /**
  * The faults that a host, or something that all hosts share, can cause in any release. A `no-copy` of the database leaves its rehearsal incomplete.
+ * A host with `duplicates` has rows that no rehearsal sees, and that every migration drops. A `slow-disk` cannot compare its data in time.
  * A host with `no-secrets` keeps its running process, and can start no other release.
  */
 export type TroubleKind =
   | Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'>
   | RequestTrouble
   | 'no-copy'
+  | 'duplicates'
+  | 'slow-disk'
   | 'no-secrets'
 
 /** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
@@ -76,8 +79,8 @@ export type ApplicationDeed =
   | ({ what: 'deploy' } & ReleasePlan)
   /** `back` counts the releases from the newest one. */
   | { what: 'approve' | 'abort' | 'retry' | 'hasten' | 'pause-release'; back: number }
-  /** `skip-rehearsal` is `hasten --skip-database-rehearsal`. */
-  | { what: 'accept' | 'skip-rehearsal' | 'migrate-again'; back: number }
+  /** `skip-rehearsal` is `hasten --skip-database-rehearsal`, and `skip-comparison` is `hasten --skip-data-comparison`. */
+  | { what: 'accept' | 'skip-rehearsal' | 'skip-comparison' | 'migrate-again'; back: number }
   | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' | 'back-up' }
   /** `undo --to`. */
   | { what: 'undo-to'; back: number; isForced: boolean }
@@ -109,14 +112,16 @@ export interface ApplicationEpisode {
   steps: ApplicationStep[]
   /** The hosts without a sandbox. @default none */
   unconfined?: number[]
+  /** Whether every start of the application empties a table. @default false */
+  clearsSessions?: boolean
   /** Leaves out the release that follows the recovery, to save CPU time. */
   endsWhenHealthy?: boolean
 }
 
 /** One seed in this many is a history for law 11. */
 const COMPARED_EVERY = 5
-/** One of this many other seeds has hosts without a sandbox. */
-const UNCONFINED_EVERY = 4
+/** One of this many other seeds ends with a migration that loses data. */
+const LOSING_EVERY = 2
 /** This is long enough for a roll-out, and for the laws that judge a fleet at rest. */
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
@@ -213,17 +218,31 @@ class Stories {
     if (turn % 5 === 3) this.#watchedRelease()
   }
 
-  /** A host without a sandbox compares a migration that loses data, or runs out of time. It may be interrupted meanwhile. */
+  /**
+   * A migration loses data on all hosts or on one, or a host cannot compare it. The comparison may be interrupted, and a host may
+   * miss the release and the operator's decision.
+   */
   addComparedMigration(): void {
     const random = this.#random
-    const fault = random.chance(0.7) ? 'loses-data' : undefined
+    const cause = random.pick(['loses-data', 'duplicates', 'duplicates', 'slow-disk'] as const)
+    const schedule = random.pick(['default', 'pinned', 'immediate'] as const)
+    const isMissed = this.hosts > 1 && random.chance(0.3)
     this.#add({ what: 'all-on' }, 20_000)
-    if (fault === undefined) this.#add({ what: 'trouble', kind: 'no-copy', host: 'all', lastsMs: 60_000 }, 0)
-    this.#add({ what: 'deploy', schedule: random.pick(['default', 'immediate'] as const), fault }, 60_000, 'comparing')
-    if (random.chance(0.4)) this.#add({ what: 'off', host: 'reporter', isClean: random.chance(0.3) }, 1000)
-    else if (random.chance(0.3)) this.#add({ what: random.pick(['hasten', 'abort'] as const), back: 0 }, 1000)
-    this.#add({ what: 'all-on' }, 40_000)
+    if (isMissed) this.#add({ what: 'off', host: 1, isClean: true }, 20_000)
+    if (cause !== 'loses-data') {
+      const host = random.chance(0.3) ? 'all' : this.hosts - 1
+      this.#add({ what: 'trouble', kind: cause, host, lastsMs: random.pick([LONG_MS, 5 * LONG_MS]) }, 0)
+    }
+    this.#add({ what: 'deploy', schedule, fault: cause === 'loses-data' ? cause : undefined }, 60_000, 'comparing')
+    if (random.chance(0.3)) {
+      this.#add({ what: 'off', host: 'reporter', isClean: random.chance(0.3) }, 1000)
+      this.#add({ what: 'on', host: 'reporter' }, 0)
+    } else if (random.chance(0.5))
+      this.#add({ what: random.pick(['hasten', 'hasten', 'skip-comparison', 'abort'] as const), back: 0 }, 1000)
+    this.#add({ what: 'resume' }, ROLL_OUT_MS[schedule])
     this.#add({ what: random.pick(['accept', 'accept', 'accept', 'retry'] as const), back: 0 }, 90_000)
+    if (isMissed) this.#add({ what: 'deploy', schedule: 'immediate' }, 60_000)
+    this.#add({ what: 'all-on' }, 60_000)
   }
 
   /** A host returns after a large release and its fix, and may restart or be rolled back before it has the large one. */
@@ -777,9 +796,9 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const stories = new Stories(seed, seed - Math.ceil(seed / COMPARED_EVERY))
   const random = new Generator(seed, 92)
   const episode = { seed, hosts: stories.hosts, steps: stories.steps, endsWhenHealthy: random.chance(0.5) }
-  if (seed % UNCONFINED_EVERY !== 0) return episode
+  if (seed % LOSING_EVERY !== 0) return episode
   stories.addComparedMigration()
-  const share = random.pick([0.5, 1, 1])
+  const share = random.pick([0, 0, 0.5, 1])
   const all = Array.from({ length: stories.hosts + SPARE_HOSTS }, (_, at) => at)
-  return { ...episode, unconfined: all.filter(() => random.chance(share)) }
+  return { ...episode, unconfined: all.filter(() => random.chance(share)), clearsSessions: random.chance(0.4) }
 }

@@ -68,8 +68,10 @@ export const PREMISES = {
     'law 18: the operator goes back past a bad release that was cleared',
     'law 18: "undo --to" passes several releases that have served',
     'law 18: "undo --to" passes a migration',
-    'law 19: a release starts after a clean comparison',
-    'law 19: a release starts after its findings were accepted',
+    'law 19: a host commits after a clean comparison',
+    'law 19: a host commits a loss that was accepted',
+    'law 19: a host finds a loss after others have committed',
+    'law 19: a host learns what the old version changes by starting',
     'law 20: the operator follows the last line after an automatic rollback',
     'remedies: the operator follows a remedy'
   ]

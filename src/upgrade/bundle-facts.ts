@@ -9,9 +9,10 @@ import type { VersionKind } from './version-facts.ts'
 
 export const DEFAULT_REHEARSAL_LIMIT_MS = 300_000
 
-/** Returns what the author asks peers to rehearse, or undefined if they do not rehearse the version. */
+/** Returns what the author asks peers to rehearse, or undefined if the author has turned that off. */
 export function deriveRehearsalWish(settings: RehearsalSettings): RehearsalWish | undefined {
-  const { peers = 'none', limitMs = DEFAULT_REHEARSAL_LIMIT_MS, hasForm = false } = settings
+  // A bundle without settings may have a form, which only its code can tell.
+  const { peers, limitMs = DEFAULT_REHEARSAL_LIMIT_MS, hasForm = peers === undefined } = settings
   return peers === 'none' ? undefined : { peers, limitMs, hasForm }
 }
 

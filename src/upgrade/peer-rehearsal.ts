@@ -6,11 +6,12 @@ import { z } from 'zod'
 import { type AnnexDocument, sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
 import { countSchema, hashSchema, versionSchema } from '../names.ts'
+import type { UpgradeLog } from './log.ts'
 
 /** What the author of a version asks peers to rehearse. The daemon reads it from the version's bundle. */
 export interface RehearsalWish {
-  /** The peers that rehearse in full. The others only test the conversions of a form. */
-  readonly peers: 'canaries' | 'all'
+  /** The peers that rehearse in full. The others only test the conversions of a form. It is undefined if the bundle does not say. */
+  readonly peers: 'canaries' | 'all' | undefined
   readonly limitMs: number
   /** Whether the version may convert entries with a form. */
   readonly hasForm: boolean
@@ -60,10 +61,7 @@ export const rehearsalResultSchema = z.object({
   isPartial: z.literal(true).optional(),
   /** Present if the rehearsal was for a run of `migrateOnce`, on a copy of its database. Releases up to 0.8.0 lack this field. */
   hasDatabase: z.literal(true).optional(),
-  /**
-   * Present if a release could not be rehearsed, so that the peer compares the data of its real migration instead (SPEC L55). Releases
-   * up to 0.9.0 lack this field, and compare nothing then.
-   */
+  /** `done` if the findings are those of the comparison of the real data (SPEC L55). Only releases 0.10.0 and 0.11.0 write `due`. */
   comparison: z.enum(['due', 'done']).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
@@ -186,8 +184,33 @@ export function notComparedId(object: string, cause: string): string {
 /** The id of the finding that a database was not rehearsed in full. Accepting it in advance skips that rehearsal (SPEC L54). */
 export const unrehearsedDatabaseId = (object: string): string => notComparedId(object, 'database')
 
-export function isFindingAccepted(known: Accepted, entryHash: string, finding: HaltingFinding): boolean {
-  const { id, level, widerIds = [] } = finding
-  const isListed = [id, ...widerIds].some((one) => known.acceptances?.has(entryHash, one))
+/** The id of the finding that a host could not compare its real data. Accepting the same obstacle of a rehearsal does not cover it. */
+export const failedComparisonId = (object: string, cause: string): string => notComparedId(object, `real-${cause}`)
+
+/** Accepting this id skips the comparison of the real data on every host (SPEC L55). No peer reports it as a finding. */
+export const uncomparedDataId = (object: string): string => notComparedId(object, 'data')
+
+/**
+ * Lists the entries that a host passes on its way to a result's version. Their migrations run together with that of the version, so what
+ * was accepted of them is accepted there. That does not hold for a shared database, which has not skipped anything.
+ */
+export function listPassed(log: UpgradeLog, object: string, held: number, result: RehearsalResult): string[] {
+  if (result.hasDatabase && result.comparison === undefined) return []
+  const passed = log.schema.versions(object).filter(({ version }) => version > held && version < result.version)
+  return passed.map(({ entry }) => entry.hash)
+}
+
+/**
+ * @param passed the entries that the host skips on its way to this one. What could not be tested of them says nothing about this one.
+ */
+export function isFindingAccepted(
+  known: Accepted,
+  entryHash: string,
+  finding: Omit<HaltingFinding, 'text'>,
+  passed: readonly string[] = []
+): boolean {
+  const { id, rank, level, widerIds = [] } = finding
+  const entries = rank === 'unknown' ? [entryHash] : [entryHash, ...passed]
+  const isListed = entries.some((entry) => [id, ...widerIds].some((one) => known.acceptances?.has(entry, one)))
   return isListed || isAccepted(known.statements, entryHash, level)
 }

@@ -39,6 +39,7 @@ const LABELS = {
   'the upgrade': 'error',
   'the rollback': 'error of the rollback',
   'the rehearsal itself': 'error',
+  'the comparison itself': 'error',
   'the old version': 'error of the old version'
 }
 const NO_ERROR = '  the service printed no error; to see errors here, make it log them to stdout or stderr'

@@ -146,6 +146,9 @@ function addDatabaseRehearsal(
   if (all.length > 0) addRehearsals(evidence, status, [...ofHost, ...others], className)
 }
 
+const nameCheck = ({ comparison, scope }: PeerRehearsal['result']): string =>
+  comparison === 'done' && scope === 'conversions' ? 'a comparison of the migrated data' : 'a rehearsal'
+
 /** A peer that had nothing to compare is mentioned only if that is true of all peers. */
 function addRehearsals(
   evidence: Required<Evidence>,
@@ -158,10 +161,10 @@ function addRehearsals(
   const [first] = telling
   if (first === undefined)
     evidence.unchecked.push(`the data of ${className}, because no rehearsal has compared anything`)
-  else {
-    const others = telling.length > 1 ? `, and one on ${formatCount(telling.length - 1, 'more peer')}` : ''
-    const what = first.result.comparison === undefined ? 'a rehearsal' : 'a comparison of the migrated data'
-    evidence.checked.push(`${what} on ${peerArgument(status, first.peer.peer)} (${first.result.compared})${others}`)
+  for (const [what, results] of Map.groupBy(telling, ({ result }) => nameCheck(result))) {
+    const [{ peer, result }, ...others] = results as [PeerRehearsal, ...PeerRehearsal[]]
+    const more = others.length > 0 ? `, and one on ${formatCount(others.length, 'more peer')}` : ''
+    evidence.checked.push(`${what} on ${peerArgument(status, peer.peer)} (${result.compared})${more}`)
   }
   for (const one of first === undefined ? all : telling) {
     // Only one host has a copy of the database, so a gap of another host says nothing about that host.

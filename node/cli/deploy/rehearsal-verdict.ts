@@ -16,6 +16,7 @@ import {
   listHalting,
   listOpenFindings,
   listRehearsals,
+  nameTest,
   type PeerRehearsal,
   RANK_NAMES,
   sortFindings
@@ -169,14 +170,14 @@ export function describeHalts(status: Status, version: number): string[] {
   return [
     ...[...new Set(causes)].map((one) => `cause: ${one}`),
     ...rest.map((one) => `  ${one}`),
-    `  found by the rehearsal on ${names}${end}`
+    `  found by ${nameTest(halting[0]!.result)} on ${names}${end}`
   ]
 }
 
 /** Describes every rehearsal of a version in full, for `--verbose`. */
 export const describeRehearsals = (status: Status, version: number): string[] =>
   listRehearsals(status, version).flatMap((one) => [
-    `rehearsal of ${one.object} on ${nameOf(one.peer)}: compared ${one.result.compared ?? 'nothing'}`,
+    `${one.result.comparison === 'done' ? 'comparison' : 'rehearsal'} of ${one.object} on ${nameOf(one.peer)}: compared ${one.result.compared ?? 'nothing'}`,
     ...listFindings(one).map(({ text, halts }) => `  ${halts ? 'FOUND' : 'accepted'}: ${text}`),
     ...(one.result.changes ?? []).map((change) => `  changed: ${change}`),
     ...one.result.notes.map((note) => `  note: ${note}`),

@@ -12,9 +12,9 @@ const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(n
 
 function describeHosts(service: string, hosts: readonly PeerStatus[], hasData: boolean): string[] {
   if (hosts.length === 0) return []
-  const unchecked = `without a sandbox on ${namesOf(hosts)}, the responses of ${service}, its rollback and migrations at its start are not checked there`
+  const unchecked = `without a sandbox on ${namesOf(hosts)}, the responses of ${service} and its rollback are not checked there`
   if (!hasData) return [`${unchecked}. ${FIX}`]
-  return [`${unchecked}. What "migrate" changes is compared while requests wait. ${FIX}`]
+  return [`${unchecked}. Its data is still compared. ${FIX}`]
 }
 
 /** Returns the warnings for each application that is to be rehearsed, and that runs on such a host. */

@@ -47,24 +47,21 @@ interface Subject {
   version: number
 }
 
-const CONSEQUENCES = {
-  responses: 'peers no longer compare its responses, but lost data still halts it',
-  data: 'peers no longer rehearse it'
-} as const
-
 const describeFinding = ({ id, rank, text = id }: RankedFinding): string => `  ${RANK_NAMES[rank]}: ${text}`
 
 export function acceptAll(subject: Subject, making: Making): Content | Settled {
   const { status, hash, version } = subject
   const halting = listHalting(status, version)
-  const level = halting.some(({ result }) => result.level === 'data') ? 'data' : 'responses'
-  // The statement would also waive the steps that a rehearsal has left out, and whatever loss they would find.
   const ids = listOpenFindings(halting).map(({ id }) => id)
-  const isUnfinished = level === 'data' && halting.some(({ result }) => result.isPartial)
-  // It would waive the rehearsal of a shared database too, which may be yet to come.
+  // Another host may lose other data, and the rehearsal of a shared database may be yet to come. Neither must be accepted unseen.
+  const isOfData = halting.some(({ result }) => result.level === 'data')
   const hasDatabase = status.log.some((one) => one.hash === hash && one.rehearsesDatabase)
-  if ((isUnfinished || hasDatabase) && ids.length > 0) return acceptSome(subject, ids, making)
-  const command = { what: 'approve', target: acceptanceTarget(hash, level) } as const
+  if ((isOfData || hasDatabase) && ids.length > 0) return acceptSome(subject, ids, making)
+  const command = { what: 'approve', target: acceptanceTarget(hash, 'responses') } as const
+  if (isOfData) {
+    const none = `the status lists none of the findings about version ${version}`
+    return { settled: settledAnswer(command, { none, remedy: offerAcceptance(status, version) })! }
+  }
   if (halting.length === 0) {
     const effect = listRehearsals(status, version).some(({ result }) => result.findings.length > 0)
       ? { already: `the findings about version ${version} no longer halt it` }
@@ -77,7 +74,7 @@ export function acceptAll(subject: Subject, making: Making): Content | Settled {
     const more = countUnlisted(one)
     return more > 0 ? [`  and ${more} more on ${nameOf(one.peer)}, which counts ${formatCounts(counts)}`] : []
   })
-  const title = `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`
+  const title = `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; peers no longer compare its responses, but lost data still halts it`
   making.describe([title, ...listOpenFindings(halting).map(describeFinding), ...unlisted].join('\n'))
   return command
 }
@@ -135,7 +132,7 @@ function acceptSome({ status, hash, version }: Subject, ids: string[], making: M
     }
   const listed = listOpenFindings(rehearsals).filter(({ id }) => fresh.includes(id))
   const others = fresh.filter((id) => !listed.some((one) => one.id === id)).map((id) => `  ${id}`)
-  const title = `accepted ${formatCount(fresh.length, 'finding')} about version ${version}; any other finding still halts it`
+  const title = `accepted ${formatCount(fresh.length, 'finding')} about version ${version} for any number of rows and on every host, even one that skips this version; any other finding still halts it`
   making.describe([title, ...listed.map(describeFinding), ...others].join('\n'))
   if (unknown.length > 0)
     making.note(`the status omits some findings, so ${formatCount(unknown.length, 'id')} could not be checked`)
@@ -177,7 +174,8 @@ export async function accept(
     oldCode === undefined ? [] : [`warning: ${oldCode}`, ...remedyLines(offerHasten(version), columns, '  ')]
   const answer = { ...made, text: [made.text, ...warning].join('\n'), json: { ...made.json, accepted } }
   if (options.wait === true) return await follow(connect, { version, ids: accepted }, options, terminal, answer)
-  const rest: Remedy = ids === undefined ? [] : offerAcceptance(status, version, ids)
+  const coversAll = ids === undefined && listHalting(status, version).every(({ result }) => result.level !== 'data')
+  const rest: Remedy = coversAll ? [] : offerAcceptance(status, version, accepted)
   if (rest.length > 0) {
     const lines = [answer.text, `other findings still halt version ${version}:`, ...remedyLines(rest, columns, '  ')]
     return { json: { ...answer.json, remedy: rest }, text: lines.join('\n') }

@@ -14,6 +14,7 @@ import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-reh
 import { isRunHalted } from '../../peer/status/applications/migration-runs.ts'
 import { findNewestOf, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
 import { isAcceptable, isGone, nameIn, nameOf } from '../../peer/status/report/peer-status.ts'
+import { listHalting } from '../../peer/status/report/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
 import { endOf, findStoppedRollback } from '../../peer/status/rollout/upgrade-end.ts'
 import { findEnd } from '../../peer/status/rollout/version-obstacles.ts'
@@ -194,6 +195,8 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
       ([object, { failed }]) => names.has(object) && failed.some((one) => one.version === version)
     )
   )
+  // A host that could not compare its data reports no failure, and waits for a retry all the same.
+  if (listHalting({ peers: known }, version).length > 0) return ACTS
   // In a large fleet, the census also counts failures on peers whose records this peer does not have.
   const isCounted =
     peer === null &&

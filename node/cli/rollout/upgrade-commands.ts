@@ -17,6 +17,7 @@ import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
 import type { AcceptOptions } from './accept.ts'
 import type { FinishOptions } from './finish.ts'
+import type { SkipOptions } from './hasten-skips.ts'
 import type { RemoveOptions } from './remove.ts'
 import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
@@ -180,11 +181,12 @@ async function describeEffect({ what, target, peer }: Decision, status: AskStatu
 
 export const acceptCommand = defineStatement<AcceptOptions>({
   name: 'accept',
-  summary: 'accept the findings of a rehearsal',
-  description: 'accept the findings of a rehearsal, and let the roll-out continue',
+  summary: 'accept the findings that halt a version',
+  description:
+    'accept the findings of a rehearsal or of a comparison of the data on every host, and let the roll-out continue',
   examples: {
     'accept 2 --only Shop:response:GET:/cart --wait': 'accept one intended difference, and wait for the roll-out',
-    'accept 2 --sign operator': 'accept all findings about version 2, including those that no peer has made yet'
+    'accept 2 --sign operator': 'accept the present findings about version 2; a further loss of data still halts it'
   },
   answer: { 'accepted?': 'the ids of the accepted findings', 'wait?': 'with `--wait`, the result of `wait`' },
   options: (command) =>
@@ -363,26 +365,27 @@ export const approveCommand = defineStatement({
   run: decide('approve')
 })
 
-export const hastenCommand = defineStatement<StatementOptions & { skipDatabaseRehearsal?: true }>({
+export const hastenCommand = defineStatement<SkipOptions>({
   name: 'hasten',
   summary: 'skip the conditions of a schedule',
   description:
-    'skip the conditions in the schedule of an upgrade, its rehearsal, its smoke test, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply, and no further host gets the service',
+    'skip the conditions in the schedule of an upgrade, its rehearsal, its smoke test, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply, each host still compares its data, and no further host gets the service',
   examples: {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
   },
   options: (command) =>
     command
       .argument('<upgrade>', 'version or entry hash')
+      .option('--skip-data-comparison', 'also let the hosts commit without comparing their data, which may lose data')
       .option('--skip-database-rehearsal', 'also run "migrateOnce" without rehearsing it on a copy of the database'),
   run: async (options, [upgrade], { connect }) => {
-    const { noteDatabaseRehearsal, skipDatabaseRehearsal } = await import('./hasten-database.ts')
-    const skipped = options.skipDatabaseRehearsal && (await skipDatabaseRehearsal(connect, upgrade!, options))
+    const { noteDatabaseRehearsal, skipTests } = await import('./hasten-skips.ts')
+    const skipped = await skipTests(connect, upgrade!, options)
     const answer = await makeStatement(connect, options, async (status, making) => {
       const said = { what: 'hasten', target: await findEntryHash(upgrade!, status) } as const
       if (options.peer === undefined) return said
       await describeEffect(said, status, making)
-      if (!skipped) noteDatabaseRehearsal(await status(), said.target, making)
+      if (!options.skipDatabaseRehearsal) noteDatabaseRehearsal(await status(), said.target, making)
       return said
     })
     return skipped ? { ...answer, text: `${skipped.text}\n${answer.text}` } : answer

@@ -38,7 +38,10 @@ export interface DirectCalls {
 }
 
 export interface Platform {
-  readonly supervision: Pick<ObjectSupervisorInit, 'extension' | 'stateGuard' | 'openServer' | 'spareCode'>
+  readonly supervision: Pick<
+    ObjectSupervisorInit,
+    'extension' | 'stateGuard' | 'openServer' | 'spareCode' | 'comparisons'
+  >
   readonly applications: ApplicationRequests
   /** The services that are taking their data back, by object. */
   readonly returning: ReadonlyMap<string, ReturningService>

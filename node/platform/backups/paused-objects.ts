@@ -17,7 +17,7 @@ import { markOfHost } from '../../peer/processes/process-mark.ts'
 const POLL_MS = 2
 /** How long to wait for the processes to stop. A process stops immediately unless it is waiting for disk I/O. */
 const STOP_TIMEOUT_MS = 10_000
-/** The pause must be shorter than 30 seconds, after which the peer restarts an unresponsive object. */
+/** The pause of a serving object must be shorter than 30 seconds, after which the peer restarts an unresponsive object. */
 const LONGEST_PAUSE_MS = 25_000
 
 /** Returns PIDs, or process groups as negative numbers. It may omit processes that were started before `since`. */
@@ -40,7 +40,7 @@ export interface Pause {
  * Pauses the objects. Only one pause can be active at a time, because ending one pause would end the other too.
  * @param data the data directory of a running or stopped peer
  * @param longestMs the objects resume after this time, even if the disk hangs
- * @param findOwn returns the processes of one object, if only that object is to be paused
+ * @param findOwn returns the processes of one object, if only that object is to be paused. The caller then knows how long it may be.
  * @throws Refusal Usage if the processes belong to another user
  */
 export async function pauseObjects(
@@ -51,7 +51,7 @@ export async function pauseObjects(
   const find: FindProcesses = findOwn ?? ((known, since) => runningProcesses(data, known, since))
   const endTurn = (await find([])).length > 0 ? await takeTurn(join(data, 'host')) : () => undefined
   try {
-    const pause = await stopObjects(data, Math.min(longestMs, LONGEST_PAUSE_MS), find)
+    const pause = await stopObjects(data, findOwn ? longestMs : Math.min(longestMs, LONGEST_PAUSE_MS), find)
     return { ...pause, end: () => pause.end().finally(endTurn) }
   } catch (error) {
     endTurn()

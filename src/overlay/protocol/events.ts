@@ -329,8 +329,6 @@ export type Event =
       overlaps?: true
       /** After `warm`, present if the host expects a long pause. The value says why, and for how long. */
       longPause?: string
-      /** After `transform`, present if the command of an application has changed its data. */
-      isDataChanged?: true
       /** The `ready` hook differs from the running one, and has had no trial or has passed it only when it was repeated. */
       isReadyUnproven?: true
       hookFailure?: HookFailure
@@ -344,7 +342,7 @@ export type Event =
       callsPerSecond?: number
       failure?: string
     }
-  /** Completes a `rehearsal` effect. After `read`, `wish` is absent if the version is not rehearsed. Otherwise `result` is present. */
+  /** Completes a `rehearsal` effect. After `read`, `wish` is absent if rehearsals are turned off. A comparison that had nothing to compare has no `result`. */
   | {
       type: 'rehearsal'
       object: string
@@ -551,8 +549,10 @@ export type Effect =
             lacksRollback?: true
             database?: 'alone' | 'with files'
           }
-        /** Compares the data that `attempt` has migrated with the current data, while the object is stopped (L55). */
-        | { step: 'compare'; attempt: number }
+        /** Compares the data on which `attempt` has started with the current data, while neither version serves (L55). */
+        | { step: 'compare'; attempt: number; followsControl: boolean }
+        /** Judges the last comparison again, once the next `start` has shown what the old version changes by itself. */
+        | { step: 'control' }
         | { step: 'cancel' }
     }
   /** Starts or stops the smoke test of the version that an object serves. One `smoke-tested` event follows each start. */

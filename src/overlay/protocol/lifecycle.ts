@@ -54,8 +54,19 @@ export interface Failure {
   reason: string
   /** The number of `retry` statements for the entry at the time of the failure. Any further `retry` statement clears the failure. */
   retries: number
-  /** Present if the failure is a finding of a rehearsal, which an operator may accept. */
+  /** Present if the failure is a finding of a rehearsal or a comparison, which an operator may accept. */
   finding?: FindingLevel
+}
+
+export interface StoredResult {
+  entry: string
+  /** The number of `retry` statements for the entry when the test began. */
+  retries: number
+  result: RehearsalResult
+  /** Release 0.3.0 stored none. */
+  lists?: RehearsalLists
+  /** If a rehearsal has included the shared database, identifies the run that it was for, and the runs that had begun before (L54). */
+  basis?: string
 }
 
 export interface CrashingWorkers {
@@ -100,15 +111,10 @@ export interface ObjectState {
   before?: Baseline | null
   /** The statistics of this peer's calls before the current version. */
   baseline?: Baseline | null
-  /** The last rehearsal, and the number of `retry` statements for its entry when it began. Release 0.3.0 stored no lists. */
-  rehearsal?: {
-    entry: string
-    retries: number
-    result: RehearsalResult
-    lists?: RehearsalLists
-    /** If it has included the shared database, identifies the run that it was for, and the runs that had begun before (L54). */
-    basis?: string
-  }
+  /** The last rehearsal. */
+  rehearsal?: StoredResult
+  /** The last comparison of the real data that had anything to compare (L55). */
+  comparison?: StoredResult
   /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */

@@ -27,6 +27,8 @@ import { type HaltingFinding, haltedBy } from '../../../src/upgrade/peer-rehears
 const SILENT = pino({ enabled: false })
 const REHEARSAL_MS = 5000
 const COMPARISON_MS = 3000
+/** A comparison skips what has not changed. */
+const CLEAN_COMPARISON_MS = 50
 const DATABASE_REHEARSAL_MS = 20_000
 
 export const FINDING_IDS = { data: 'Store:lost:prefix:items', values: 'Store:response:get' } as const
@@ -35,7 +37,6 @@ const FINDINGS: readonly HaltingFinding[] = [
   { id: FINDING_IDS.data, rank: 'data', level: 'data', text: 'entries went missing' },
   { id: FINDING_IDS.values, rank: 'values', level: 'responses', text: 'calls got a different response' }
 ]
-const UNREHEARSED = { scope: 'conversions', comparison: 'due' } as const
 
 export interface DaemonHost {
   machine: Machine
@@ -47,10 +48,10 @@ export interface DaemonHost {
   losesData(version: number): boolean
   /** Copies the shared database, and returns what the migration will show there. @param number that of the core's request */
   rehearseDatabase?(version: number, number: number): readonly HaltingFinding[]
-  /** It is present if the host cannot rehearse its own files, and compares the data of its real migrations instead. */
-  withoutSandbox?:
-    | { changesData(object: string, version: number): boolean; compare(version: number): readonly HaltingFinding[] }
-    | undefined
+  /** Whether the host cannot rehearse its own files. @default false */
+  lacksSandbox?: boolean
+  /** Returns what a comparison of the real data finds, or what remains of that after a control. @default what a rehearsal finds there */
+  compare?(object: string, version: number, step: 'compare' | 'control'): readonly HaltingFinding[]
   hasRollback(version: number): boolean
   onAlarm(name: string): void
   /** Called after each step. @param head the newest version that the peer had before it */
@@ -103,7 +104,7 @@ export class SimulatedDaemon extends RecordedPeer {
     const counted = disk.get(RESTARTS)
     if (event.type === 'died') this.#annex.onDied(event)
     const head = this.queries.log.head.version
-    const effects = super.step(this.#withDataChange(event), now)
+    const effects = super.step(event, now)
     this.#host.onStep?.(event, effects, head)
     if (event.type === 'unpacked' || this.queries.log.head.version !== head) this.#postCorrected()
     const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
@@ -112,13 +113,6 @@ export class SimulatedDaemon extends RecordedPeer {
     for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
     // The episode decides how a smoke test or a rehearsal ends, so the machine must not perform them too.
     return effects.filter(({ type }) => type !== 'smoke-test' && type !== 'rehearsal')
-  }
-
-  #withDataChange(event: Event): Event {
-    if (event.type !== 'done' || event.command !== 'transform') return event
-    return this.#host.withoutSandbox?.changesData(event.object, event.version)
-      ? { ...event, isDataChanged: true }
-      : event
   }
 
   publishReports(): void {
@@ -157,8 +151,8 @@ export class SimulatedDaemon extends RecordedPeer {
       this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
     if (request.step === 'read' || request.step === 'cancel') return
     const { version } = this.queries.log.chain.find(({ hash }) => hash === entry)!
-    if (request.step === 'compare') return this.#compare(event, version)
-    const hasSandbox = this.#host.withoutSandbox === undefined
+    if (request.step !== 'run') return this.#compare(event, version, request.step)
+    const hasSandbox = this.#host.lacksSandbox !== true
     // Every other release changes the data.
     const needsRollback = hasSandbox && request.lacksRollback && version % 2 === 0
     if (needsRollback) return this.#post(REHEARSAL_MS, { ...event, needsRollback })
@@ -169,7 +163,7 @@ export class SimulatedDaemon extends RecordedPeer {
     if (findings.length > 0) this.#host.machine.onFailed(version)
     const result = {
       version,
-      ...(hasSandbox ? { scope: request.scope, compared: 'its data' } : UNREHEARSED),
+      ...(hasSandbox ? { scope: request.scope, compared: 'its data' } : { scope: 'conversions' as const }),
       ...(database && { hasDatabase: true as const }),
       notes: [],
       skipped: [],
@@ -179,11 +173,14 @@ export class SimulatedDaemon extends RecordedPeer {
     this.#post(durationMs, { ...event, result, lists: { findings, notCompared: [] } })
   }
 
-  #compare(event: EventOf<'rehearsal'>, version: number): void {
-    const findings = this.#host.withoutSandbox!.compare(version)
-    if (findings.length > 0) this.#host.machine.onFailed(version)
-    const result = { version, scope: 'conversions' as const, notes: [], skipped: [], ...haltedBy(findings) }
-    this.#post(COMPARISON_MS, { ...event, result, lists: { findings, notCompared: [] } })
+  #compare(event: EventOf<'rehearsal'>, version: number, step: 'compare' | 'control'): void {
+    const { compare, losesData, machine } = this.#host
+    const findings = compare?.(event.object, version, step) ?? (losesData(version) ? FINDINGS.slice(0, 1) : [])
+    if (findings.length > 0) machine.onFailed(version)
+    const kind = { scope: 'conversions', comparison: 'done', compared: 'its data' } as const
+    const result = { ...kind, version, notes: [], skipped: [], ...haltedBy(findings) }
+    const durationMs = findings.length > 0 ? COMPARISON_MS : CLEAN_COMPARISON_MS
+    this.#post(durationMs, { ...event, result, lists: { findings, notCompared: [] } })
   }
 
   #post(delayMs: number, event: Event): void {

@@ -171,7 +171,6 @@ export class LonePeer {
       declined?: boolean
       overlaps?: true
       longPause?: string
-      isDataChanged?: true
     } = {
       ok: true,
       reason: ''

@@ -34,8 +34,5 @@ export type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, {
 export type Outcome = Partial<
   Started &
     Assessment &
-    Pick<
-      Done,
-      'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps' | 'longPause' | 'isDataChanged'
-    >
+    Pick<Done, 'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps' | 'longPause'>
 >

@@ -205,6 +205,16 @@ export interface ReusedCode {
   discard(): Promise<void>
 }
 
+/** Compares the data of an attempt with the current data when the core asks for it, which is before the commit (SPEC L55). */
+export interface DataComparisons {
+  /** The old version still serves, so slow work here costs no downtime. It never rejects. */
+  prepare(upgrade: AttemptId): Promise<void>
+  /** Starts a committed version. It gets no call before this resolves, so that the changes of the start alone can be observed. */
+  watchStart<Result extends { process: ObjectProcess }>(object: string, start: () => Promise<Result>): Promise<Result>
+  /** No comparison is imminent, because a committed version serves or the object has ended. */
+  release(object: string): void
+}
+
 /** Keeps the files that were deleted while an object had them open, and puts them back after its process has exited (SPEC D44). */
 export interface DeletedFiles {
   /** Resolves with true if files of the object's state are deleted. */

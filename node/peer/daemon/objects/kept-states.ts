@@ -42,6 +42,10 @@ export class KeptStates {
     return Promise.all([syncOne(marker), syncOne(dirname(marker))])
   }
 
+  unmark(attemptDirectory: string): void {
+    removeFile(`${attemptDirectory}${MARKER}`)
+  }
+
   /**
    * Sets an attempt's state aside if the attempt was marked and the state has changed. All of its processes must have exited.
    * @param isNeeded whether the caller still needs the files, in which case they are copied instead of moved

@@ -35,6 +35,7 @@ import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-ki
 import { CrashEvidence } from './crash-cause.ts'
 import type {
   AttemptId,
+  DataComparisons,
   DeletedFiles,
   ObjectExtension,
   OldState,
@@ -67,6 +68,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: DeletedFiles
+  /** @default the core does not ask for comparisons */
+  comparisons?: DataComparisons
   /** Returns the same server whenever it is called for one object. @default no version may be a server */
   openServer?(init: ServerInit): Promise<Server>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -266,6 +269,11 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.running
   }
 
+  /** Returns the process of the version that is being installed. */
+  proving(object: string): ObjectProcess | undefined {
+    return this.#hosted(object).next?.process
+  }
+
   /**
    * Moves the simulation objects that an object calls into the calling object's process, if they need the same permissions as
    * that object.
@@ -388,9 +396,12 @@ export class ObjectSupervisor {
     if (restarts === true) await this.#extension?.beforeStop(hosted.name, 'restart')
     await hosted.service.running?.process.kill()
     await this.#init.stateGuard?.settle(hosted.name)
-    this.#directories.checkState(hosted.name, attempt)
-    const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
-    const started = await this.#startOrKill(hosted.name, process)
+    const start = async (): Promise<{ process: ObjectProcess; started: Started }> => {
+      this.#directories.checkState(hosted.name, attempt)
+      const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
+      return { process, started: await this.#startOrKill(hosted.name, process) }
+    }
+    const { process, started } = await (this.#init.comparisons?.watchStart(hosted.name, start) ?? start())
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
     return { ...started, ...this.#describeRestart(process) }
   }
@@ -462,7 +473,9 @@ export class ObjectSupervisor {
   }
 
   #onServing({ name, service }: Hosted): void {
-    if (service.running !== undefined) this.#extension?.onServing(name, service.running)
+    if (service.running === undefined) return
+    this.#extension?.onServing(name, service.running)
+    this.#init.comparisons?.release(name)
   }
 
   async #copy(hosted: Hosted, command: CommandOf<'copy'>): Promise<Outcome> {
@@ -480,7 +493,7 @@ export class ObjectSupervisor {
     const extension = this.#extension
     await extension?.beforeWarm(upgrade, hosted.service.running)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
-    let leftMs = await catchUp()
+    let [leftMs] = await Promise.all([catchUp(), this.#init.comparisons?.prepare(upgrade)])
     if (command.adopted === true && !hosted.abandoned.has(attempt.number)) {
       await this.#directories.reuseTriedCode(hosted.name, attempt.number)
       await attempt.process?.unpack?.()
@@ -576,9 +589,11 @@ export class ObjectSupervisor {
     // If the running process has died, no `drain` has waited for the processes that it had replaced.
     if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
     await this.#extension?.checkOldState(hosted.name)
-    if (from !== null) return await this.#attempt(hosted, command).transform(from)
-    makeDirectories(this.directoryOf(hosted.name, attempt))
-    if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
+    if (from !== null) await this.#attempt(hosted, command).transform(from)
+    else {
+      makeDirectories(this.directoryOf(hosted.name, attempt))
+      if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
+    }
     return {}
   }
 
@@ -587,6 +602,10 @@ export class ObjectSupervisor {
     const attempt = this.#attempt(hosted, command)
     const killed = await attempt.prove({ ...command, current: version })
     await this.#extension?.beforeCommit({ object, attempt: attempt.number, version }, attempt.process)
+    // The comparison may still refuse this state. An application without network access has had no client, even outside of a sandbox.
+    const upgrade = this.#upgradeTo(object, version)
+    const isUnseen = decodeVersion(upgrade)?.kind === 'release' && upgrade?.needs?.network !== true
+    if (isUnseen) this.#init.kept?.unmark(this.directoryOf(object, attempt.number))
     return typeof killed === 'string' ? { killed } : {}
   }
 
@@ -668,6 +687,7 @@ export class ObjectSupervisor {
     const { stateGuard } = this.#init
     // As at a shutdown, the peer lets go of a unit first, so that stopping the object does not stop the unit.
     server?.unit?.close()
+    this.#init.comparisons?.release(name)
     await stateGuard?.look(name, false)
     await this.#extension?.beforeStop(name, 'removal')
     try {
@@ -688,6 +708,7 @@ export class ObjectSupervisor {
     hosted.service.serve(running)
     hosted.endWatch?.()
     this.#extension?.onServing(hosted.name, running)
+    this.#init.comparisons?.release(hosted.name)
     const evidence = new CrashEvidence()
     const endWatch = watchHealth(running.process, evidence, {
       intervalMs: this.#init.healthMs,

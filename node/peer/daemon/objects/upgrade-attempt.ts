@@ -82,7 +82,6 @@ export interface UpgradeAttemptInit {
   beforeStart?(): Promise<unknown> | undefined
 }
 
-export type Transformed = Pick<Done, 'isDataChanged'>
 export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
@@ -304,7 +303,7 @@ export class UpgradeAttempt {
       this.#init.log('the whole state has to be copied and converted, which increases the downtime', { reason })
   }
 
-  async transform(from: OldState): Promise<Transformed> {
+  async transform(from: OldState): Promise<void> {
     const { extension } = this.#init
     const trial = await extension?.beforeTransform?.(from)
     // If the copy is still tracking changes, the object died instead of stopping cleanly.
@@ -317,7 +316,6 @@ export class UpgradeAttempt {
       this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', trial)
     ])
     await extension?.afterTransform?.(from, outcome, this.process)
-    return outcome?.isDataChanged === true ? { isDataChanged: true } : {}
   }
 
   async prove(versions: Versions): Promise<void> {

@@ -126,10 +126,13 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
 /** @param peer a peer whose rehearsal has halted the version */
 export function remedyForFinding(status: Status, version: number, peer: string): Remedy {
   const details = upstart`findings ${peerArgument(status, peer)}`
-  const hasGap = listOpenFindings(listHalting(status, version)).some(({ rank }) => rank === 'unknown')
-  const retry = hasGap
-    ? [option('retry', 'once the cause is gone', step('rehearse again', upstart`retry ${version}`))]
-    : []
+  const halting = listHalting(status, version)
+  const hasGap = listOpenFindings(halting).some(({ rank }) => rank === 'unknown')
+  // Other hosts may have committed the version, because their data lacks what its migration loses here.
+  const isOfData = halting.every(({ result }) => result.comparison === 'done')
+  const again = step(isOfData ? 'compare again' : 'rehearse again', upstart`retry ${version}`)
+  const when = hasGap ? 'once the cause is gone' : `once you have corrected the data on ${nameIn(status, peer)}`
+  const retry = hasGap || isOfData ? [option('retry', when, again)] : []
   const leave = leaveVersion(status, version, IF_FAULTY)
   const accept = offerAcceptance(status, version)
   return isOnlyIncomplete(status, version)

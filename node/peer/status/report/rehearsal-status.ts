@@ -119,6 +119,14 @@ export function isIncomplete(result: PeerRehearsal['result']): boolean {
   return unknown.length > 0 && unknown.length === result.totals?.open
 }
 
+/** Whether a host could not compare its real data. That host waits, and the roll-out goes on without it (SPEC L55). */
+export const isUncompared = (result: PeerRehearsal['result']): boolean =>
+  isIncomplete(result) && listOpenFindings([{ result }]).every(({ id }) => id.includes(':not-compared:real-'))
+
+/** Names what has produced a result. */
+export const nameTest = ({ comparison }: PeerRehearsal['result']): string =>
+  comparison === 'done' ? 'the comparison of the data' : 'the rehearsal'
+
 export const listHalting = (status: Pick<Status, 'peers'>, version: number): PeerRehearsal[] =>
   listRehearsals(status, version).filter(({ result }) => result.level !== undefined)
 
@@ -145,10 +153,10 @@ export function listRehearsals({ peers }: Pick<Status, 'peers'>, version: number
     .sort((a, b) => weight(b) - weight(a) || worstRank(a) - worstRank(b))
 }
 
-/** Whether a peer's failure of a version is a finding of its rehearsal, in which case the peer has never stopped for the version. */
+/** Whether a peer's failure of a version is a finding of its rehearsal, or of the comparison of its data. */
 export function isHaltedByRehearsal({ rehearsals }: PeerStatus, object: string, version: number): boolean {
   const result = rehearsals?.[object]
-  return result?.version === version && result.level !== undefined
+  return result?.version === version && result.level !== undefined && !isUncompared(result)
 }
 
 /** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */

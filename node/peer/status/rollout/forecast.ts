@@ -54,6 +54,7 @@ const HOST_FAULTS = new Set<ObstacleKind>([
   'alone',
   'unreachable',
   'postponed',
+  'comparison-incomplete',
   'lost-bundle',
   'task',
   'open-database',

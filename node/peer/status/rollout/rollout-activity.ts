@@ -87,6 +87,7 @@ const WAITS: ReadonlyMap<string, string> = new Map<WaitKind, string>([
   ['label', 'waiting for a label that no peer has'],
   ['allow', 'waiting for a permission (--allow)'],
   ['provision', 'waiting for something that its host lacks'],
+  ['comparison', 'could not compare its data'],
   ['adoption', 'waiting for "upstart adopt"'],
   ['unfinished', 'waiting for "upstart finish"'],
   ['leader', 'waiting, because the leader goes last'],
@@ -237,7 +238,7 @@ export class Activities {
     )
     if (failure !== undefined && record.target === 0)
       return isHaltedByRehearsal(peer, object, failure.version)
-        ? `failed its rehearsal of version ${failure.version}`
+        ? `failed ${peer.rehearsals?.[object]?.comparison === 'done' ? 'the comparison' : 'its rehearsal'} of version ${failure.version}`
         : `failed to install version ${failure.version}`
     const { smokeTest } = log.find(({ version }) => version === record.version) ?? {}
     if (smokeTest?.state === 'failed' && smokeTest.peers.includes(peer.peer)) return 'has failed the smoke test'

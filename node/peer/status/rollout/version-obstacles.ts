@@ -187,6 +187,7 @@ const STOPPING: ReadonlySet<string> = new Set<ProblemKind>([
   'halted',
   'blocked',
   'postponed',
+  'comparison-incomplete',
   'lost-bundle',
   'task',
   'open-database',

@@ -21,6 +21,7 @@ import {
   type PeerRehearsalInit,
   rehearseDatabaseOnPeer,
   rehearseOnPeer,
+  reverseOnPeer,
   subjectOf
 } from './peer-rehearsal.ts'
 import { describeInterrupted, joinRehearsed, type Rehearsed } from './results.ts'
@@ -35,7 +36,7 @@ const SHORT_PAUSE_MS = 1_000
 const LONGEST_PAUSE_MS = 8_000
 const POLL_MS = 100
 
-export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
+export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release' | 'store' | 'snapshot'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
     objects: ObjectSupervisor
     calls: DirectCalls
@@ -83,6 +84,13 @@ export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder
     isDataUnchanged: rehearsed.isDataUnchanged
   })
   return rehearsed
+}
+
+/** Reverses the migration of an attempt on a copy. @param migrated the directory of that attempt */
+export function reverseHosted(peer: RehearsingPeer, order: Omit<RehearsalOrder, 'scope'>, migrated: string) {
+  const { current, futures } = peer.core.objects.get(order.object)!.state
+  const from = { version: current!.version, directory: migrated, future: futures }
+  return reverseOnPeer({ ...describePeer(peer, { ...order, scope: 'data' }), from }, migrated)
 }
 
 /** A run does not wait for its host's own upgrade or restart, but the replay needs the old version. @returns false at the time limit */

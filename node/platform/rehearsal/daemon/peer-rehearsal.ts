@@ -10,6 +10,7 @@ import { globSync } from 'node:fs'
 import { freemem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { aborted } from 'node:util'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { exactDuration } from '../../../../src/schedule/duration.ts'
@@ -38,7 +39,6 @@ import { endRehearsal, RehearsalProcess, removeRehearsal } from './rehearsal-pro
 import {
   describeInterrupted,
   describeReport,
-  describeUnrehearsed,
   type Interruption,
   joinRehearsed,
   type Rehearsed,
@@ -306,8 +306,9 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   const stopsAt = begun + COMPARING_SHARE * limitMs
   const limits =
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
-  if (subject.isRelease && !init.hasSandbox) throw new Skipped(null, describeUnrehearsed(false))
-  if (scope === 'conversions' && settings.hasForm !== true)
+  if (subject.isRelease && !init.hasSandbox)
+    throw new Skipped(null, 'responses and the rollback, because this host has no sandbox')
+  if (scope === 'conversions' && settings.hasForm === false)
     throw new Skipped(null, limits[0] ?? 'the class has no form')
   // The process imports its code while the snapshot is taken.
   const child = await startProcess(init, run, signal)
@@ -328,6 +329,31 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
     plan: { ...plan, limitMs: leftMs }
   })
   return describeReport(subject, await awaitReport(child, leftMs, signal), limits)
+}
+
+/**
+ * Runs the reverse migration of the version on a copy of a real state that it has migrated, and resolves with the resulting state.
+ * Rejects if there is no such migration, or if it fails. The caller deletes the directory of the host.
+ */
+export async function reverseOnPeer(init: Omit<PeerRehearsalInit, 'snapshot'>, migrated: string): Promise<string> {
+  const { object, peer, group, host, settings, signal } = init
+  // Outside of a sandbox, an application's `revert` would reach its shared database and its volumes.
+  if (settings.release !== undefined && !init.hasSandbox) throw new Error('"revert" is tried only in a sandbox')
+  const work = join(host.directory, 'work')
+  makeDirectories(work)
+  const { rollback } = await planVersions(init, join(host.directory, ROLLBACK))
+  if (rollback?.migration?.module == null) throw new Error('the version has no reverse migration')
+  const child = await RehearsalProcess.start(host.directory, { isUrgent: true })
+  try {
+    child.send({ host: adaptHost(host), reversal: { object, peer, group, work, rollback, migrated } })
+    const outcome = await Promise.race([child.outcome, aborted(signal, child)])
+    signal.throwIfAborted()
+    if (outcome && 'reversed' in outcome) return outcome.reversed
+    throw new Error(outcome && 'error' in outcome ? outcome.error : 'the reverse migration has no result')
+  } finally {
+    child.kill()
+    await endRehearsal(host.directory)
+  }
 }
 
 function adaptHost(host: HostOptions): HostOptions {
@@ -375,8 +401,8 @@ async function awaitReport(child: RehearsalProcess, leftMs: number, signal: Abor
   const timer = setTimeout(() => child.send('stop'), leftMs)
   const outcome = await child.outcome.finally(() => clearTimeout(timer))
   signal.throwIfAborted()
-  if ('error' in outcome) throw new Error(outcome.error)
-  return outcome.report
+  if ('report' in outcome) return outcome.report
+  throw new Error('error' in outcome ? outcome.error : 'the rehearsal has no report')
 }
 
 async function compareDatabase(
@@ -469,7 +495,7 @@ async function takeSnapshot(
 
 /** @param rollbackDirectory where to unpack the rollback, or undefined if the rollback is not rehearsed */
 async function planVersions(
-  { object, entry, schema, from, pastOf, bundlePath }: PeerRehearsalInit,
+  { object, entry, schema, from, pastOf, bundlePath }: Omit<PeerRehearsalInit, 'snapshot'>,
   rollbackDirectory: string | undefined
 ): Promise<Pick<Plan, 'old' | 'next' | 'rollback' | 'isCorrected'>> {
   const { version } = entry

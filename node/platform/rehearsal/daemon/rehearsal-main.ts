@@ -8,6 +8,7 @@ import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { listAddedVolumes } from '../../../../src/upgrade/application/volumes.ts'
+import type { VersionPlan } from '../../../peer/attempts/version-plan.ts'
 import { readDescription } from '../../../peer/bundles/description-file.ts'
 import type { Sample } from '../../../peer/daemon/sampling/samples.ts'
 import type { HostOptions } from '../../../peer/processes/options.ts'
@@ -20,7 +21,7 @@ import type { FileRehearsal } from '../../rehearsal/postgres/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
-import { currentOf } from '../../rehearsal/stage.ts'
+import { currentOf, Stage } from '../../rehearsal/stage.ts'
 import type { DatabaseJob } from './database-code.ts'
 import { IsolatedHost } from './isolated-host.ts'
 import { prepareIsolation } from './isolation.ts'
@@ -56,16 +57,22 @@ export interface SharedJob extends Pick<RehearsalJob, 'host'> {
   files?: (Pick<RehearsalJob, 'plan'> & Pick<FileRehearsal, 'mustStart'>) | undefined
 }
 
+/** Runs only the migration of a rollback, on a copy of the state in `migrated`. */
+export interface ReversalJob extends Pick<RehearsalJob, 'host'> {
+  reversal: Pick<RehearsalPlan, 'object' | 'peer' | 'group' | 'work'> & { rollback: VersionPlan; migrated: string }
+}
+
 /** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
 export type ToRehearsal =
   | RehearsalJob
   | SharedJob
+  | ReversalJob
   | { writes: readonly Sample[] }
   | { reply: FleetReply; id: number }
   | 'stop'
   | 'starved'
 /** `error` may contain users' data. */
-export type Outcome = { report: RehearsalReport } | { error: string }
+export type Outcome = { report: RehearsalReport } | { reversed: string } | { error: string }
 /** `interim` keeps the findings so far from being lost if the process is killed. The daemon responds to `wantsWrites` with `writes`, and to `request` with `reply`. */
 export type FromRehearsal =
   | Outcome
@@ -162,6 +169,19 @@ async function rehearseShared(
   }
 }
 
+async function reverse({ host: options, reversal: { rollback, migrated, ...plan } }: ReversalJob): Promise<string> {
+  sessionNiceness = 0
+  const { host } = isolate(options, [rollback.needs], currentOf(rollback).module!)
+  try {
+    const stage = new Stage({ ...plan, host, isIsolated: true })
+    const directory = await stage.newDirectory()
+    await stage.run({ version: rollback, from: migrated, directory, isMigrationOnly: true })
+    return directory
+  } finally {
+    await host.close()
+  }
+}
+
 const collectWrites = (): Promise<readonly Sample[]> =>
   new Promise((resolve) => {
     awaitedWrites.push(resolve)
@@ -192,11 +212,10 @@ process.on('message', (message: ToRehearsal) => {
     awaitedReplies.get(message.id)?.(message.reply)
     return void awaitedReplies.delete(message.id)
   }
+  const fail = (error: unknown): void => respond({ error: errorMessage(error) })
+  if ('reversal' in message) return void reverse(message).then((reversed) => respond({ reversed }), fail)
   const outcome = 'database' in message ? rehearseShared(message, stopped.signal) : rehearse(message, stopped.signal)
-  outcome.then(
-    (report) => respond({ report }),
-    (error: unknown) => respond({ error: errorMessage(error) })
-  )
+  outcome.then((report) => respond({ report }), fail)
 })
 // The daemon has died. The processes of the rehearsed versions exit together with this process.
 process.on('disconnect', () => process.exit(1))

@@ -21,8 +21,8 @@ export class RehearsalProcess {
   readonly outcome: Promise<Outcome>
   readonly #child: ChildProcess
 
-  /** Starts the process at a low CPU priority. */
-  static async start(directory: string): Promise<RehearsalProcess> {
+  /** Starts the process at a low CPU priority, unless a service is down until it has finished. */
+  static async start(directory: string, { isUrgent = false } = {}): Promise<RehearsalProcess> {
     const child = fork(new URL(`./rehearsal-main${extname(import.meta.filename)}`, import.meta.url), {
       execArgv: [...LOADING, `--max-old-space-size=${MAX_HEAP_MIB}`, '--disable-sigusr1'],
       serialization: 'advanced',
@@ -33,7 +33,7 @@ export class RehearsalProcess {
     await once(child, 'spawn')
     const started = new RehearsalProcess(child)
     try {
-      await lowerPriority(child.pid!)
+      if (!isUrgent) await lowerPriority(child.pid!)
       offerToOomKiller(child.pid!)
       await new ProcessRecords(join(directory, 'processes')).add(child.pid!)
     } catch (error) {
@@ -47,7 +47,7 @@ export class RehearsalProcess {
     this.#child = child
     this.outcome = new Promise((resolve) => {
       child.on('message', (message: FromRehearsal) => {
-        if ('report' in message || 'error' in message) resolve(message)
+        if ('report' in message || 'reversed' in message || 'error' in message) resolve(message)
       })
       child.on('error', (error) => resolve({ error: error.message }))
       child.once('close', (code, signal) => resolve({ error: `its process exited with ${signal ?? code}` }))

@@ -38,14 +38,14 @@ type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists' | 'needsR
 /** Runs one rehearsal at a time, and keeps the details of each object's last rehearsal in memory. */
 export class RehearsalService {
   readonly space: SpaceWatch
+  readonly comparisons: Comparisons
   readonly #init: RehearsingPeer
   readonly #publish: () => void
   readonly #directory: string
-  readonly #comparisons: Comparisons
   readonly #pending = new Map<number, AbortController>()
   readonly #details = new Map<string, RehearsalDetails>()
   #queue: Promise<unknown> = Promise.resolve()
-  #socket: Disposable | undefined
+  #socket: Promise<Disposable | undefined> | undefined
   #isClosed = false
   #programs = { dueAt: 0, areFound: false }
   #running: { object: string; quietUntil: number; activity: string } | undefined
@@ -55,7 +55,7 @@ export class RehearsalService {
     this.#publish = publish
     this.#init = init
     this.#directory = join(init.options.data, 'host', 'rehearsal')
-    this.#comparisons = new Comparisons(init)
+    this.comparisons = new Comparisons(init, (object, entry) => this.#readSettings({ object, entry }))
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
     const warn = (reason: string) =>
       init.logs.objects.warn({ reason }, 'the space for a rehearsal could not be measured')
@@ -93,8 +93,11 @@ export class RehearsalService {
     const { signal } = cancelled
     this.#pending.set(number, cancelled)
     if (request.step === 'read') void this.#respond(effect, signal, () => this.#readWish(effect))
-    else if (request.step === 'compare')
-      void this.#respond(effect, signal, () => this.#compare(effect, request.attempt, signal))
+    else if (request.step === 'compare') {
+      this.#init.logs.objects.info({ object: effect.object }, 'comparing the migrated data with the old data')
+      void this.#respond(effect, signal, () => this.#report(this.comparisons.compare(effect, request, signal), signal))
+    } else if (request.step === 'control')
+      void this.#respond(effect, signal, () => this.#report(this.comparisons.control(effect.object, signal), signal))
     else {
       const run = () => this.#rehearse(effect, request, signal)
       this.#queue = this.#queue.then(() => this.#respond(effect, signal, run))
@@ -125,8 +128,9 @@ export class RehearsalService {
   async close(): Promise<void> {
     this.#isClosed = true
     for (const cancelled of this.#pending.values()) cancelled.abort()
-    await Promise.all([this.#queue, this.#comparisons.close()])
-    this.#socket?.[Symbol.dispose]()
+    await Promise.all([this.#queue, this.comparisons.close()])
+    const socket = await this.#socket
+    socket?.[Symbol.dispose]()
   }
 
   /** Repeats a step until it succeeds. Giving up would let the peer upgrade without knowing whether it has to rehearse. */
@@ -149,7 +153,7 @@ export class RehearsalService {
     this.#pending.delete(number)
   }
 
-  async #readSettings({ object, entry: hash }: Requested): Promise<RehearsalSettings> {
+  async #readSettings({ object, entry: hash }: Pick<Requested, 'object' | 'entry'>): Promise<RehearsalSettings> {
     const { core, loop } = this.#init
     const { version, manifest } = core.log.get(hash)!
     const { className } = core.log.schemaOf(hash).at(object, version)!
@@ -211,20 +215,27 @@ export class RehearsalService {
     return { result, lists }
   }
 
-  async #compare(effect: Requested, attempt: number, signal: AbortSignal): Promise<Response> {
-    const { object, entry } = effect
-    const order = { object, entry, attempt, signal }
-    const { result, lists, details } = await this.#comparisons.run(order, () => this.#readSettings(effect))
-    if (signal.aborted) return {}
-    await this.#offer(details)
-    this.#init.logs.objects.info({ object, result }, 'the migrated data has been compared with the old data')
+  async #report(comparison: Promise<Rehearsed | undefined>, signal: AbortSignal): Promise<Response> {
+    const compared = await comparison
+    if (compared === undefined || signal.aborted) return {}
+    const { result, lists, details } = compared
+    const rehearsed = this.#details.get(details.object)
+    // A clean comparison must not displace the examples of the rehearsal, unless those are of an earlier version or attempt.
+    const isNews = lists.findings.length > 0 || rehearsed?.version !== details.version || rehearsed.isReal === true
+    const offered = isNews ? this.#offer({ ...details, isReal: true }) : undefined
+    // The service is down, and nobody asks for the details of a clean comparison at once.
+    if (lists.findings.length > 0) await offered
+    this.#init.logs.objects.info(
+      { object: details.object, result },
+      'the migrated data has been compared with the old data'
+    )
     return { result, lists }
   }
 
   async #rehearseParts(order: RehearsalOrder, { database }: RunRequest): Promise<Rehearsed> {
     const { rehearseHosted, rehearseHostedDatabase } = await import('./hosted-rehearsal.ts')
     if (database === undefined) return await rehearseHosted(this.#init, order)
-    const hasFiles = database === 'with files' && deriveRehearsalWish(order.settings) !== undefined
+    const hasFiles = database === 'with files' && deriveRehearsalWish(order.settings)?.peers !== undefined
     const limitMs = await this.#readDatabaseLimit(order)
     return await rehearseHostedDatabase(this.#init, { ...order, limitMs }, hasFiles)
   }
@@ -247,13 +258,20 @@ export class RehearsalService {
   }
 
   async #offer(details: RehearsalDetails): Promise<void> {
-    const { options, logs } = this.#init
     this.#details.set(details.object, details)
+    this.#socket ??= this.#serveDetails()
+    await this.#socket
+  }
+
+  async #serveDetails(): Promise<Disposable | undefined> {
+    const { options, logs } = this.#init
     try {
       const { serveFindings } = await import('./findings-socket.ts')
-      this.#socket ??= await serveFindings(options.data, () => this.details())
+      return await serveFindings(options.data, () => this.details())
     } catch (error) {
+      this.#socket = undefined
       logs.objects.warn({ reason: errorMessage(error) }, '"upstart findings" cannot show the details of the rehearsal')
+      return undefined
     }
   }
 

@@ -4,6 +4,7 @@ import { exactDuration } from '../../../../src/schedule/duration.ts'
 import {
   FINDING_RANKS,
   type FindingRank,
+  failedComparisonId,
   fitLines,
   type HaltingFinding,
   haltedBy,
@@ -54,6 +55,8 @@ export interface RehearsalDetails {
   object: string
   version: number
   compared: string
+  /** Whether the real data was compared, and not a copy. */
+  isReal?: true
   /** The worst come first. Peers of release 0.3.0 report no ids, ranks or counts. */
   findings: DetailedFinding[]
   counts?: Record<FindingRank, number>
@@ -85,6 +88,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   isRelease?: boolean
   /** Whether this is the rehearsal of `migrateOnce` on a copy of a shared database. @default false */
   isDatabase?: boolean
+  /** Whether this is the comparison of the real data before the commit. @default false */
+  isReal?: boolean
   /** It is present only for such a release. */
   earlierStarts?: EarlierStarts | undefined
   /** The time limit of the rehearsal. @default no limit */
@@ -97,20 +102,16 @@ const clipExample = (text: string): string => clip(text, MAX_EXAMPLE_LENGTH)
 
 const excerpt = (said: readonly string[]): string[] => excerptCause(said, MAX_OUTPUT_LINES).map(clipExample)
 
-const OBSTACLES: Readonly<Record<Obstacle, string>> = {
-  time: 'the rehearsal ran out of time',
-  space: 'the host has too little disk space or memory',
-  error: 'a step of the rehearsal failed'
+const OBSTACLES: Readonly<Record<Obstacle, (test: string) => string>> = {
+  time: (test) => `the ${test} ran out of time`,
+  space: () => 'the host has too little disk space or memory',
+  error: (test) => `a step of the ${test} failed`
 }
 
 const UNREHEARSED = 'database'
 
 const NO_LONGER_STARTS =
   'the running version used to start on a copy of its data but fails now, so the data may be damaged, and the new version was not started'
-
-/** Says what a host does not check if it can only compare the data of the real migration. */
-export const describeUnrehearsed = (hasSandbox: boolean): string =>
-  `responses, the rollback and migrations at the start, because ${hasSandbox ? 'the old version could not run on a copy' : 'this host has no sandbox'}`
 
 /** Why a rehearsal ended before it was complete. */
 export interface Interruption {
@@ -154,13 +155,16 @@ function describeChanges(reported: readonly Finding[]): string[] {
 }
 
 /** Explains why the data was not compared. A retry would reach the time limit again, so that cause comes with its fix. */
-function describeObstacle({ isRelease, isDatabase, limitMs }: Subject, observed: Observed, obstacle: Obstacle): string {
-  const general = isDatabase
-    ? observed.skipped[0]!
-    : `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
+function describeObstacle(
+  { isRelease, isDatabase, isReal, limitMs }: Subject,
+  observed: Observed,
+  obstacle: Obstacle
+): string {
+  const why = OBSTACLES[obstacle](isReal ? 'comparison' : 'rehearsal')
+  const general = isDatabase ? observed.skipped[0]! : `the migrated data was not compared in full, because ${why}`
   if (!observed.isAtLimit || limitMs === undefined) return general
-  const isUnfinished = isRelease === true && !isDatabase && observed.isDataChanged === undefined
-  const cause = isUnfinished ? `${OBSTACLES.time} before the new version had started, so it may change data` : general
+  const isUnfinished = isRelease === true && !isDatabase && !isReal && observed.isDataChanged === undefined
+  const cause = isUnfinished ? `${why} before the new version had started, so it may change data` : general
   const file = isRelease === true ? 'the service file' : 'upgrade.ts'
   return `${cause}; write rehearse: { limit: '${exactDuration(LIMIT_FACTOR * limitMs)}' } in ${file}`
 }
@@ -171,12 +175,18 @@ function listDoubts(subject: Subject, observed: Observed): { name: string; text:
   const { obstacle, isDataChanged, starts } = observed
   const doubts = []
   if (mustStart(earlierStarts) && starts?.old === false) doubts.push({ name: 'old-version', text: NO_LONGER_STARTS })
-  if (mustCompareData && isDataChanged !== false && obstacle !== null)
+  const mayHaveLost = subject.isReal === true || (mustCompareData && isDataChanged !== false)
+  if (mayHaveLost && obstacle !== null)
     doubts.push({
       name: subject.isDatabase ? UNREHEARSED : obstacle,
       text: clip(describeObstacle(subject, observed, obstacle))
     })
   return doubts
+}
+
+function nameDoubt({ object, isReal }: Subject, name: string): string {
+  if (isReal) return failedComparisonId(object, name)
+  return name === UNREHEARSED ? unrehearsedDatabaseId(object) : formatId([object, 'not-compared', name])
 }
 
 /** A peer keeps only its newest result, so that result repeats what the earlier ones knew of the old version. */
@@ -221,7 +231,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     })
   }
   for (const { name, text } of listDoubts(subject, observed).toReversed()) {
-    const id = name === UNREHEARSED ? unrehearsedDatabaseId(object) : formatId([object, 'not-compared', name])
+    const id = nameDoubt(subject, name)
     const at = counts.data + counts.failures
     halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
     detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
@@ -240,13 +250,15 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     ...haltedBy(halting),
     ...(observed.isPartial && { isPartial: true }),
     ...(subject.isDatabase && { hasDatabase: true }),
+    ...(subject.isReal && { comparison: 'done' }),
     ...(compared !== undefined && { compared: clip(compared) }),
     ...(scope === 'all' && uncomparedReads !== undefined && { uncomparedReads }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
     ...describeSchemaChanges(sorted),
     ...(isIrreversible && { isIrreversible: true }),
-    ...(isRelease === true && { isReversible: observed.hasServedRollback === true && !isIrreversible }),
+    ...(isRelease === true &&
+      !subject.isReal && { isReversible: observed.hasServedRollback === true && !isIrreversible }),
     ...(isRelease === true && observed.hasRolledBack === true && { hasRolledBack: true }),
     ...(earlierStarts && { started: listStarted(earlierStarts, observed) }),
     skipped: fitLines(skipped),
@@ -336,10 +348,6 @@ export function describeInterrupted(
     failures: [...failures, ...own],
     skipped: [why, ...skipped]
   })
-  // Nothing halts a release that was not even tried, so its real migration has to be compared (SPEC L55). Without a sandbox,
-  // the scope is only the conversions, and no obstacle halts either.
-  const isUntried = subject.isRelease === true && (obstacle === null || subject.scope === 'conversions')
-  if (isUntried) return { ...rehearsed, result: { ...rehearsed.result, comparison: 'due' } }
   // An error of the rehearsal's own process may quote a row, whatever the last report has said.
   const publicErrors = interim?.publicErrors && { ...interim.publicErrors, isOutputSafe: false }
   return withOutput(rehearsed, interim && { ...interim, ...(publicErrors && { publicErrors }) })

@@ -11,7 +11,7 @@ import { decodeMarkers } from '../../../../src/upgrade/version-facts.ts'
 import type { NotStarted } from '../../../base/os/not-started.ts'
 import type { Running } from '../../../peer/daemon/calls/object-service.ts'
 import type { OldState, Versions } from '../../../peer/daemon/objects/extension.ts'
-import type { Assessment, Attempt, Transformed, UpgradeAttempt } from '../../../peer/daemon/objects/upgrade-attempt.ts'
+import type { Assessment, Attempt, UpgradeAttempt } from '../../../peer/daemon/objects/upgrade-attempt.ts'
 import type { ObjectProcess } from '../../../peer/process-protocol/host.ts'
 import type { Log } from '../../../peer/process-protocol/log-throttle.ts'
 import type { HookFacts } from '../sandbox/hook.ts'
@@ -225,8 +225,8 @@ export class ServerAttempt implements Attempt {
     await this.#migration?.copyLast()
   }
 
-  async transform(from: OldState): Promise<Transformed> {
-    return (await this.#migration?.transform(from)) ?? {}
+  async transform(from: OldState): Promise<void> {
+    await this.#migration?.transform(from)
   }
 
   async prove(versions: Versions): Promise<string | undefined> {

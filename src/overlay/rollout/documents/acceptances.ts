@@ -26,15 +26,16 @@ export class Acceptances extends AnnexDocuments<Acceptance> {
     return takesAcceptances === true
   }
 
-  /** Lists the acceptances that may be forwarded, and whose version some known peer has yet to install. */
+  /** Lists the acceptances that may be forwarded, and whose version some known peer has yet to install or to skip. */
   protected listNeeded(): Acceptance[] {
     const { schema } = this.context.log
     const peers = this.listPeers()
     const isRollingOut = (entry: string): boolean =>
-      [...schema.lineages.keys()].some((object) => {
-        const version = schema.versions(object).find((one) => one.entry.hash === entry)?.version ?? 0
-        return peers.some(({ objects }) => (objects[object]?.version ?? version) < version)
-      }) && forbidden(this.context, entry) === undefined
+      [...schema.lineages].some(([object, versions]) => {
+        const version = versions.find((one) => one.entry.hash === entry)?.version ?? 0
+        const hasEnded = version === versions.at(-1)!.version && forbidden(this.context, entry) !== undefined
+        return !hasEnded && peers.some(({ objects }) => (objects[object]?.version ?? version) < version)
+      })
     const entries = [...new Set(this.all.map(({ body }) => body.target))].filter(isRollingOut)
     return this.all.filter(({ body, isLapsed }) => !isLapsed && entries.includes(body.target))
   }

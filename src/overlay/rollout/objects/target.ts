@@ -18,7 +18,7 @@ import { type HeldVersion, listStops, wouldRevert } from '../../../upgrade/appli
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import type { Accepted } from '../../../upgrade/peer-rehearsal.ts'
 import { takesRollbackTurns } from '../../../upgrade/rollback-turns.ts'
 import {
   type ChoosingHost,
@@ -35,6 +35,7 @@ import { type Failure, type ObjectState, targetOf } from '../../protocol/lifecyc
 import { MAX_DELTA_ENTRIES } from '../../protocol/messages.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
+import { areFindingsAccepted } from '../scheduling/findings.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
@@ -93,18 +94,6 @@ export function findReasonToAbandon(
   if (!listApplications(context.log.schema).includes(object)) return undefined
   const version = context.releases.standings.findCurrent(object) ?? 0
   return version > targetOf(phase) ? `version ${version} has become the current release` : undefined
-}
-
-/** Whether an operator has accepted all that the rehearsal of an entry found, either as a whole or one finding at a time. */
-export function areFindingsAccepted(
-  accepted: Accepted,
-  { rehearsal }: ObjectState,
-  entry: string,
-  level: FindingLevel
-): boolean {
-  if (isAccepted(accepted.statements, entry, level)) return true
-  const findings = (rehearsal?.entry === entry && rehearsal.lists?.findings) || []
-  return findings.length > 0 && findings.every((one) => isFindingAccepted(accepted, entry, one))
 }
 
 /** Returns the failure of this entry, unless a retry or an acceptance has cleared it since. */

@@ -8,8 +8,7 @@
  * The host of a run of `migrateOnce` also rehearses a declared database, when nothing else keeps that run from beginning (SPEC L54). A
  * peer has one result for each object, so that rehearsal includes the peer's own files.
  *
- * A peer that could not rehearse a release compares the data of its real migration before the start (L55). That result takes the
- * place of the rehearsal's, and its findings are treated alike.
+ * Whether or not it has rehearsed, a peer compares its real data before the commit. `comparison.ts` decides about that (L55).
  */
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import { firstWave } from '../../../schedule/canaries-and-waves.ts'
@@ -18,47 +17,40 @@ import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../sched
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import { SmallMap } from '../../../small-map.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
+import { DEFAULT_REHEARSAL_LIMIT_MS } from '../../../upgrade/bundle-facts.ts'
 import {
-  fitLines,
-  type HaltingFinding,
   haltedBy,
   isAccepted,
-  isFindingAccepted,
-  type RehearsalLists,
-  type RehearsalResult,
   type RehearsalScope,
   type RehearsalWish,
+  uncomparedDataId,
   unrehearsedDatabaseId
 } from '../../../upgrade/peer-rehearsal.ts'
+import { chooseProtection, type Protection } from '../../../upgrade/protection.ts'
 import { declaresDatabase, decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { listRollbackCode } from '../../bundles/needed-bundles.ts'
 import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
-import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
+import { changedFields } from '../../protocol/annex.ts'
 import type { Effect, EventOf } from '../../protocol/events.ts'
-import { addFailure, attemptOf, fail, type ObjectState } from '../../protocol/lifecycle.ts'
+import { addFailure, attemptOf, fail, type ObjectState, type StoredResult } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff } from '../../protocol/record.ts'
 import { isUnbegun, type Run } from '../applications/run-ledger.ts'
 import type { RunKnowledge } from '../applications/run-waits.ts'
 import type { Acceptances } from '../documents/acceptances.ts'
-import { areFindingsAccepted } from '../objects/target.ts'
+import { Comparison, type ComparisonVerdict } from './comparison.ts'
+import { areFindingsAccepted, judgeObject, type KnownAcceptances, sortOut, toReports } from './findings.ts'
 
 /** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
 const HOLD_MARGIN_MS = 60_000
 
-/** The share of the annex for the results and their lists, and the least that the lists get of it. */
-const REPORT_BYTES = 3_400
-const LEAST_LIST_BYTES = 600
-/** This many findings are published with their text, however many ids follow them. */
-const LEAST_DESCRIBED = 4
-
 const READING: Reason = { kind: 'turn', sentence: 'the new version is being prepared' }
+const USUAL_WISH: RehearsalWish = { peers: 'canaries', limitMs: DEFAULT_REHEARSAL_LIMIT_MS, hasForm: false }
 const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being rehearsed on a copy of its data' }
 
-type Stored = NonNullable<ObjectState['rehearsal']>
 type Request = Extract<Effect, { type: 'rehearsal' }>['request']
 type RunRequest = Extract<Request, { step: 'run' }>
 
@@ -85,16 +77,16 @@ interface RunRehearsal {
 /** What this process knows about the rehearsal of an object's target version. */
 interface Plan {
   readonly entry: string
-  /** This is null if the version is not rehearsed, and undefined until the daemon has read the bundle. */
+  /** This is null if the author has turned rehearsals off, and undefined until the daemon has read the bundle. */
   wish?: RehearsalWish | null
   /** The request that the daemon has not completed yet. */
-  pending?: { readonly number: number; readonly retries: number; readonly comparedAttempt?: number } | undefined
+  pending?: { readonly number: number; readonly retries: number; readonly request: Request } | undefined
   /** When this peer began to wait for the rehearsals of other peers. */
   heldSince?: number
   /** Whether a rehearsal without the rollback has not been enough. */
   needsRollback?: true
-  /** Whether the stored result has asked for a comparison. That of a run of a later release may replace it during the upgrade. */
-  owesComparison?: boolean
+  /** The comparisons of the real data, from the first attempt that has started the version. */
+  comparison?: Comparison
 }
 
 /**
@@ -104,7 +96,7 @@ interface Plan {
 export class Rehearsals {
   readonly #context: PeerContext
   readonly #view: View
-  readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
+  readonly #accepted: KnownAcceptances & Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
   readonly #host: Host
   readonly #plans = new SmallMap<string, Plan>()
@@ -126,7 +118,7 @@ export class Rehearsals {
     this.#membership = membership
     this.#context = context
     this.#view = view
-    this.#accepted = { statements: context.statements, acceptances }
+    this.#accepted = { log: context.log, statements: context.statements, acceptances }
   }
 
   /** Rises with each statement and each acceptance. */
@@ -139,15 +131,18 @@ export class Rehearsals {
     const { statements, self } = this.#context
     const { hash } = target.entry
     if (this.#ofRuns.get(state.object)?.run.entry.hash === hash) return { reason: REHEARSING, inMs: undefined }
-    if (state.current === null || decodeVersion(target.upgrade).server !== undefined || this.#isWaived(hash))
-      return undefined
-    if (this.#isLeftToRun(state, target)) return undefined
+    if (!this.#protect(state, hash).comparesData) return undefined
     const plan = this.#planFor(state.object, hash)
-    if (plan.wish === null) return undefined
     if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
-    if (plan.pending !== undefined) return { reason: REHEARSING, inMs: undefined }
+    this.#cancelNeedless(state, plan)
+    if (plan.pending !== undefined) return { reason: plan.comparison ? READING : REHEARSING, inMs: undefined }
+    const obstacle = this.#findObstacle(state, hash)
+    if (obstacle !== undefined) return { reason: { kind: 'comparison', sentence: obstacle }, inMs: undefined }
+    const { rehearsal } = this.#protect(state, hash, plan.wish)
+    if (rehearsal === 'none' || plan.wish === null || this.#isLeftToRun(state, target)) return undefined
     const isDone = state.rehearsal?.entry === hash && state.rehearsal.retries === statements.retries(hash, self)
-    plan.owesComparison = isDone && asksForComparison(state.rehearsal!.result)
+    if (rehearsal === 'form')
+      return isDone ? undefined : this.#run(state.object, plan, target, { step: 'run', scope: 'conversions' })
     const isLeading = plan.wish.peers === 'all' || goesFirst(decodeVersion(target.upgrade).schedule.when, facts)
     const isUntried = facts.others().countBetween(-1, 1).run === 0
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
@@ -161,7 +156,7 @@ export class Rehearsals {
     // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
     const fullScope = this.#fullScope(state, target)
     // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
-    const isCoverable = !isLeading && !isUntried && !this.#host.releases.isTakenBack(state.object, state.current.entry)
+    const isCoverable = !isLeading && !isUntried && !this.#host.releases.isTakenBack(state.object, state.current!.entry)
     const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, target, fullScope === 'all') : []
     const isCovered = rehearsed.includes(target.version)
     if (isCovered && !plan.wish.hasForm) return undefined
@@ -189,25 +184,74 @@ export class Rehearsals {
   /** Returns the version whose bundle the rehearsal of a target is waiting for. */
   findAwaitedCode(object: string, target: LineageVersion): LineageVersion | undefined {
     const plan = this.#plans.get(object)
-    const isWaiting = plan?.needsRollback === true && !this.#isWaived(plan.entry)
+    const isWaiting = plan?.needsRollback === true && this.#isRehearsed(object, plan.entry)
     return isWaiting ? this.#findLackingCode(object, target) : undefined
   }
 
-  /** Starts the comparison of the data that an attempt has migrated, if this peer owes one. Returns whether it has. */
-  beginComparison(state: ObjectState): boolean {
-    const { object, rehearsal } = state
-    const { entry, attempt } = attemptOf(state)
-    const plan = this.#planFor(object, entry)
-    const isOwed = rehearsal?.entry === entry ? asksForComparison(rehearsal.result) : plan.owesComparison === true
-    if (!isOwed || this.#isWaived(entry)) return false
-    this.#ask(object, plan, { step: 'compare', attempt }, REHEARSING)
-    return true
+  /** @param wish @default what `deploy` asks for, which is the most that the version can need */
+  #protect({ object, current }: ObjectState, entry: string, wish: Plan['wish'] = USUAL_WISH): Protection {
+    const { log, statements, acceptances } = this.#accepted
+    const schema = log.schemaOf(entry)
+    const { kind, server, repeats, migration, isClass } = decodeVersion(
+      schema.at(object, log.get(entry)!.version)!.upgrade
+    )
+    const repeated = repeats === undefined ? undefined : schema.at(object, repeats)
+    // A version that reintroduces a replaced one names it as a rollback does, but a rollback never asks for rehearsals.
+    const restoresCode =
+      repeated !== undefined && !schema.replaced.has(repeated.entry.hash) && wish?.peers === undefined
+    const mayHaveForm = wish?.peers !== undefined || (isClass && migration === 'hand-written')
+    return chooseProtection({
+      isUpgrade: current !== null,
+      isServer: server !== undefined,
+      isRollback: kind === 'rollback' || (kind !== 'release' && restoresCode),
+      wish: wish && { ...wish, hasForm: wish.hasForm && mayHaveForm },
+      isHastened: statements.hastened(entry),
+      isWaived: isAccepted(statements, entry, 'data') || acceptances?.has(entry, uncomparedDataId(object)) === true
+    })
   }
 
-  /** Whether an attempt still waits for its comparison. An operator can end that wait. */
-  isComparing({ object }: ObjectState): boolean {
-    const plan = this.#plans.get(object)
-    return plan?.pending?.comparedAttempt !== undefined && !this.#isWaived(plan.entry)
+  #isRehearsed(object: string, entry: string): boolean {
+    return this.#protect(this.#context.objects.get(object)!.state, entry).rehearsal === 'usual'
+  }
+
+  /** Whether the attempt in progress may have to be compared, so that the daemon can prepare for that while the old version serves. */
+  mayCompare(state: ObjectState): boolean {
+    if (!('attempt' in state.phase)) return false
+    const { entry } = state.phase
+    const plan = this.#plans.get(state.object)
+    if (!this.#protect(state, entry, plan?.entry === entry ? plan.wish : undefined).comparesData) return false
+    // If an operator has accepted that this host cannot compare, the service does not pause for the same obstacle again.
+    const last = this.#findComparison(state, entry)
+    return last === undefined || !sortOut(this.#accepted, state, last).accepted.some(({ rank }) => rank === 'unknown')
+  }
+
+  /** Says whether the attempt in progress may commit, and starts the comparison of its data if that is due. */
+  judgeAttempt(state: ObjectState): ComparisonVerdict {
+    const { entry, attempt } = attemptOf(state)
+    const plan = this.#plans.get(state.object)
+    const verdict = plan?.entry === entry ? plan.comparison?.verdictOn(attempt) : undefined
+    if (verdict !== undefined) return verdict
+    if (!this.mayCompare(state)) return { step: 'commit' }
+    // After a restart of the peer, an attempt continues without having passed `awaited`.
+    const current = this.#planFor(state.object, entry)
+    const compare = { step: 'compare', attempt, followsControl: current.comparison?.isUndecided === true } as const
+    this.#ask(state.object, current, current.wish === undefined ? { step: 'read' } : compare, READING)
+    return { step: 'wait' }
+  }
+
+  /** Returns the last comparison of an entry, unless an operator has asked for another since. */
+  #findComparison({ comparison }: ObjectState, entry: string): StoredResult | undefined {
+    const { statements, self } = this.#context
+    return comparison?.entry === entry && comparison.retries === statements.retries(entry, self)
+      ? comparison
+      : undefined
+  }
+
+  /** Says why this peer could not compare its data. Another try would stop the service again, so that is the operator's decision. */
+  #findObstacle(state: ObjectState, entry: string): string | undefined {
+    const last = this.#findComparison(state, entry)
+    if (last?.result.level === undefined || !this.#protect(state, entry).comparesData) return undefined
+    return sortOut(this.#accepted, state, last).open.find(({ rank }) => rank === 'unknown')?.text
   }
 
   /** Whether this peer's files will be rehearsed together with the database. */
@@ -247,7 +291,8 @@ export class Rehearsals {
     this.#cancelForRun(object)
     const number = ++this.#requests
     this.#ofRuns.set(object, { run, basis, number, retries })
-    const hasFiles = state.current !== null && state.current.version < run.entry.version && !this.#isWaived(entry)
+    const hasFiles =
+      state.current !== null && state.current.version < run.entry.version && this.#isRehearsed(object, entry)
     const scope = hasFiles ? this.#fullScope(state, run) : 'all'
     const request = { step: 'run', scope, database: hasFiles ? 'with files' : 'alone' } as const
     outbox.run({ type: 'rehearsal', object, entry, number, request })
@@ -268,17 +313,33 @@ export class Rehearsals {
     this.#context.outbox.run({ type: 'rehearsal', object, entry: run.entry.hash, number, request: { step: 'cancel' } })
   }
 
-  /** Cancels a rehearsal that the object no longer waits for. It is called after each of the object's steps. */
-  review({ object, phase, rehearsal, failures }: ObjectState): void {
-    const mayBeAccepted = failures.length > 0 && this.#publishedRevision !== this.#revision
-    if (rehearsal !== undefined && (mayBeAccepted || this.#published.get(object) !== failures)) this.#publish()
+  /** Cancels a request that the object no longer waits for. It is called after each of the object's steps. */
+  review(state: ObjectState): void {
+    const { object, phase, rehearsal, comparison, failures } = state
+    const mayHalt = failures.length > 0 || comparison?.result.level !== undefined
+    const mayBeAccepted = mayHalt && this.#publishedRevision !== this.#revision
+    const hasResult = (rehearsal ?? comparison) !== undefined
+    if (hasResult && (mayBeAccepted || this.#published.get(object) !== failures)) this.#publish()
     const plan = this.#plans.get(object)
     if (plan === undefined) return
-    const isTarget = 'entry' in phase && phase.entry === plan.entry
-    const compared = plan.pending?.comparedAttempt
-    const isAbandoned = compared !== undefined && !isTransforming(phase, compared)
-    const isWaived = plan.pending !== undefined && this.#isWaived(plan.entry)
-    if (!isTarget || isAbandoned || isWaived) this.#drop(object)
+    // Between a rollback and the next attempt, the object is idle for a moment.
+    const isTarget = 'entry' in phase ? phase.entry === plan.entry : plan.comparison?.isUndecided === true
+    if (!isTarget) this.#drop(object)
+    else this.#cancelNeedless(state, plan)
+  }
+
+  #cancelNeedless(state: ObjectState, plan: Plan): void {
+    const { pending } = plan
+    if (pending !== undefined && !this.#isNeeded(state, plan, pending.request)) this.#cancel(state.object, plan)
+  }
+
+  #isNeeded(state: ObjectState, { entry, wish }: Plan, request: Request): boolean {
+    const { rehearsal, comparesData } = this.#protect(state, entry, wish)
+    const { phase } = state
+    if (request.step === 'run')
+      return rehearsal === 'usual' || (rehearsal === 'form' && request.scope === 'conversions')
+    if (request.step === 'compare') return phase.name === 'proving' && phase.attempt === request.attempt
+    return request.step === 'read' || comparesData
   }
 
   onEvent(owner: RehearsedObject, { number, wish, result, lists, needsRollback }: EventOf<'rehearsal'>): void {
@@ -287,44 +348,54 @@ export class Rehearsals {
     if (ofRun?.number === number && result !== undefined) {
       const { run, retries, basis } = ofRun
       this.#ofRuns.delete(object)
-      return this.#record(owner, { entry: run.entry.hash, retries, basis, result, ...(lists && { lists }) })
+      return this.#recordRehearsal(owner, { entry: run.entry.hash, retries, basis, result, ...(lists && { lists }) })
     }
     const plan = this.#plans.get(object)
     if (plan?.pending?.number !== number) return
-    const { retries, comparedAttempt } = plan.pending
+    const { retries, request } = plan.pending
+    const stored = result && { entry: plan.entry, retries, result, ...(lists && { lists }) }
     plan.pending = undefined
-    if (comparedAttempt !== undefined) this.#recordComparison(owner, plan.entry, result!, lists!)
+    if (request.step === 'read') plan.wish = wish ?? null
+    else if (request.step !== 'run') this.#onCompared(owner, plan, request, stored)
     else if (needsRollback) plan.needsRollback = true
-    else if (result === undefined) plan.wish = wish ?? null
-    else if (phase.name === 'waiting' && phase.entry === plan.entry)
-      this.#record(owner, { entry: plan.entry, retries, result, ...(lists && { lists }) })
+    else if (phase.name === 'waiting' && phase.entry === plan.entry) this.#recordRehearsal(owner, stored!)
   }
 
-  /** Keeps what only the earlier result knows, such as the rehearsal of a shared database. */
-  #recordComparison(owner: RehearsedObject, entry: string, compared: RehearsalResult, lists: RehearsalLists): void {
-    const { statements, self } = this.#context
-    const { rehearsal } = owner.state
-    const earlier = rehearsal?.entry === entry ? rehearsal : undefined
-    const { level: _, ...known }: Partial<RehearsalResult> = earlier?.result ?? {}
-    const gaps = known.hasDatabase ? (earlier!.lists?.notCompared ?? []) : []
-    const notCompared = [...new Set([...gaps, ...lists.notCompared])]
-    const result = { ...known, ...compared, skipped: fitLines(notCompared), comparison: 'done' } as const
-    const retries = statements.retries(entry, self)
-    this.#record(owner, { ...earlier, entry, retries, result, lists: { ...lists, notCompared } })
+  #onCompared(owner: RehearsedObject, plan: Plan, request: Request, stored: StoredResult | undefined): void {
+    const { state } = owner
+    const open = stored === undefined ? [] : sortOut(this.#accepted, state, stored).open
+    plan.comparison ??= new Comparison()
+    const final =
+      request.step === 'compare'
+        ? plan.comparison.onCompared(request.attempt, stored, open)
+        : plan.comparison.onControlled(stored, open)
+    if (plan.comparison.needsControl) this.#ask(state.object, plan, { step: 'control' }, READING)
+    if (final !== undefined) this.#record(owner, { ...state, comparison: final }, final)
   }
 
-  #record(owner: RehearsedObject, rehearsal: Stored): void {
+  #recordRehearsal(owner: RehearsedObject, rehearsal: StoredResult): void {
+    const { comparison, ...state } = owner.state
+    const isOutdated = comparison === undefined || comparison.entry === rehearsal.entry
+    this.#record(owner, { ...state, rehearsal, ...(!isOutdated && { comparison }) }, rehearsal)
+  }
+
+  /** Stores a state with a new result, and with a failure if that result halts the roll-out. */
+  #record(owner: RehearsedObject, next: ObjectState, stored: StoredResult): void {
     const { statements, self, outbox } = this.#context
-    const { entry } = rehearsal
-    const { level, version } = rehearsal.result
-    let state: ObjectState = { ...owner.state, rehearsal }
-    if (level !== undefined && !areFindingsAccepted(this.#accepted, state, entry, level)) {
-      const { result, open } = this.#judge(rehearsal, true)
-      const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
-      const outcome = `${isIncomplete ? 'is incomplete' : 'found'}: ${result.findings.join('; ')}`
-      const reason = shortenAtWord(`its rehearsal on a copy of the data ${outcome}`, 300)
+    const { entry } = stored
+    const { level, version } = stored.result
+    const { open } = sortOut(this.#accepted, next, stored)
+    const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
+    const isReal = stored === next.comparison
+    // A comparison that could not run has seen nothing, so the other hosts have no reason to stop.
+    const halts = level !== undefined && !(isReal && isIncomplete)
+    let state = next
+    if (halts && !areFindingsAccepted(this.#accepted, state, entry, level)) {
+      const { findings } = open.length > 0 ? haltedBy(open) : stored.result
+      const test = isReal ? 'the comparison of its data' : 'its rehearsal on a copy of the data'
+      const reason = shortenAtWord(`${test} ${isIncomplete ? 'is incomplete' : 'found'}: ${findings.join('; ')}`, 300)
       const retries = statements.retries(entry, self)
-      // The host of a run may itself be on its way to another version.
+      // The host of a run may itself be on its way to another version, and a comparison ends after its attempt.
       state = isWaitingFor(state, entry)
         ? fail(state, reason, retries)
         : addFailure(state, { version, entry, reason, retries })
@@ -350,11 +421,6 @@ export class Rehearsals {
       if ((result.uncomparedReads ?? 0) > 0) return []
       return result.scope === 'all' && !first.includes(peer) ? result.version : []
     })
-  }
-
-  #isWaived(entry: string): boolean {
-    const { statements } = this.#context
-    return statements.hastened(entry) || isAccepted(statements, entry, 'data')
   }
 
   /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
@@ -395,8 +461,7 @@ export class Rehearsals {
     const { statements, self, outbox } = this.#context
     if (plan.pending === undefined) {
       const { entry } = plan
-      const compared = request.step === 'compare' ? { comparedAttempt: request.attempt } : {}
-      plan.pending = { number: ++this.#requests, retries: statements.retries(entry, self), ...compared }
+      plan.pending = { number: ++this.#requests, retries: statements.retries(entry, self), request }
       outbox.run({ type: 'rehearsal', object, entry, number: plan.pending.number, request })
     }
     return { reason, inMs: undefined }
@@ -405,33 +470,27 @@ export class Rehearsals {
   #drop(object: string): void {
     const plan = this.#plans.get(object)
     this.#plans.delete(object)
-    if (plan?.pending === undefined) return
-    const { entry, pending } = plan
-    this.#context.outbox.run({ type: 'rehearsal', object, entry, number: pending.number, request: { step: 'cancel' } })
+    if (plan !== undefined) this.#cancel(object, plan)
   }
 
-  /** Applies the acceptances to a result. It has its level only for as long as a finding halts this peer. */
-  #judge({ entry, result, lists }: Stored, halts: boolean): Judged {
-    const { level: _, ...overridden } = result
-    if (lists === undefined) return { result: halts ? result : overridden, open: [], accepted: [], notCompared: [] }
-    const { findings, notCompared } = lists
-    const { open = [], accepted = [] } = Object.groupBy(findings, (one) =>
-      isFindingAccepted(this.#accepted, entry, one) ? 'accepted' : 'open'
-    )
-    const counts = result.counts && { ...result.counts }
-    for (const { rank } of accepted) if (counts !== undefined && rank !== 'unknown') counts[rank] -= 1
-    const totals = { open: open.length, accepted: accepted.length, notCompared: notCompared.length }
-    const verdict = !halts ? overridden : { ...result, ...(open.length > 0 && haltedBy(open)) }
-    return { result: { ...verdict, ...(counts && { counts }), totals }, open, accepted, notCompared }
+  #cancel(object: string, plan: Plan): void {
+    const { entry, pending } = plan
+    if (pending === undefined) return
+    plan.pending = undefined
+    this.#context.outbox.run({ type: 'rehearsal', object, entry, number: pending.number, request: { step: 'cancel' } })
   }
 
   #publish(): void {
     this.#publishedRevision = this.#revision
-    const judged = this.#context.hosted.flatMap(({ state: { object, rehearsal, failures } }) => {
-      if (rehearsal === undefined) return []
+    const judged = this.#context.hosted.flatMap(({ state }) => {
+      const { object, failures } = state
+      const halts = (stored: StoredResult): boolean =>
+        failures.some(({ entry, finding }) => entry === stored.entry && finding !== undefined) ||
+        this.#findObstacle(state, stored.entry) !== undefined
+      const one = judgeObject(this.#accepted, state, halts)
+      if (one === undefined) return []
       this.#published.set(object, failures)
-      const halts = failures.some(({ entry, finding }) => entry === rehearsal.entry && finding !== undefined)
-      return [{ object, ...this.#judge(rehearsal, halts) }]
+      return [{ object, ...one }]
     })
     // The annex may omit the last results, so the newest versions come first.
     judged.sort((a, b) => b.result.version - a.result.version)
@@ -441,47 +500,6 @@ export class Rehearsals {
 
 const isWaitingFor = ({ phase }: ObjectState, entry: string): boolean =>
   phase.name === 'waiting' && phase.entry === entry
-
-const isTransforming = (phase: ObjectState['phase'], attempt: number): boolean =>
-  phase.name === 'transforming' && phase.attempt === attempt
-
-/** After an operator has accepted what a comparison has found, or that it could not run, the service does not pause for it again. */
-const asksForComparison = ({ comparison, level }: RehearsalResult): boolean =>
-  comparison === 'due' || (comparison === 'done' && level === undefined)
-
-interface Judged {
-  result: RehearsalResult
-  open: readonly HaltingFinding[]
-  accepted: readonly HaltingFinding[]
-  notCompared: readonly string[]
-}
-
-/** Spends the space on what an operator needs most: the ids that halt, then what was not compared, and then further texts. */
-function toReports(judged: readonly (Judged & { object: string })[]): AnnexFields {
-  const rehearsals = Object.fromEntries(judged.map(({ object, result }) => [object, result]))
-  let left = Math.max(LEAST_LIST_BYTES, REPORT_BYTES - jsonBytes(rehearsals))
-  const fits = (item: object): boolean => {
-    left -= jsonBytes(item) + 1
-    return left >= 0
-  }
-  // A list that nobody is waiting for would take space from the peer's other reports for good.
-  const current = judged.filter(
-    ({ result }) => result.level !== undefined || result.version === judged[0]!.result.version
-  )
-  const listed = current
-    .flatMap(({ object, open }) => open.map(({ id, rank, text }, at) => ({ item: { object, id, rank }, text, at })))
-    .sort((a, b) => a.at - b.at)
-    .filter(({ item, text }, at) => fits(at < LEAST_DESCRIBED ? { ...item, text } : item))
-  const notCompared = current
-    .filter(({ result, notCompared }) => notCompared.join() !== result.skipped.join())
-    .flatMap(({ object, notCompared }) => notCompared.map((text) => ({ object, text })))
-    .filter(fits)
-  const open = listed.map(({ item, text }, at) => (at < LEAST_DESCRIBED || fits({ text }) ? { ...item, text } : item))
-  const accepted = current
-    .flatMap(({ object, accepted }) => accepted.map(({ id, rank }) => ({ object, id, rank, accepted: true as const })))
-    .filter(fits)
-  return { rehearsals, findings: [...open, ...accepted], notCompared }
-}
 
 /** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */
 export function goesFirst(when: Condition, facts: Facts): boolean {

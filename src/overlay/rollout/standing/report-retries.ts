@@ -1,6 +1,6 @@
 /** Decides whether an operator's command came after a reported fault, and publishes what other peers need for that (SPEC S58). */
 import { signedAt } from '../../../statements/statement-set.ts'
-import { isAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { isAccepted, isFindingAccepted, listPassed } from '../../../upgrade/peer-rehearsal.ts'
 import { EARLIEST } from '../../gossip/clock-skew.ts'
 import type { PeerHistory } from '../../gossip/peer-history.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
@@ -15,14 +15,14 @@ interface Acceptances {
   has(entry: string, id: string): boolean
 }
 
-export interface KnownCommands extends Pick<PeerContext, 'statements'> {
+export interface KnownCommands extends Pick<PeerContext, 'statements' | 'log'> {
   readonly acceptances: Acceptances | undefined
   readonly history: PeerHistory
 }
 
 /** Whether a retry or an acceptance has ended a report. The other peers need not wait until its host has learned of that. */
 export function isDismissed(report: HaltReport, commands: KnownCommands): boolean {
-  if (report.kind === 'failed' && isFindingAccepted(report, commands)) return true
+  if (report.kind === 'failed' && areFindingsAccepted(report, commands)) return true
   const earlier = countEarlierRetries(report)
   if (earlier === undefined) return isRetriedSince(report, commands)
   return earlier < commands.statements.retries(report.release.entry.hash, report.peer)
@@ -50,7 +50,7 @@ export function isRetriedSince({ release, peer, seenAt }: DatedFault, { statemen
   })
 }
 
-function isFindingAccepted({ sighting, object, release: { entry } }: HaltReport, commands: KnownCommands): boolean {
+function areFindingsAccepted({ sighting, object, release: { entry } }: HaltReport, commands: KnownCommands): boolean {
   const { lastFailures, rehearsals, findings = [] } = sighting.annex?.annex ?? {}
   const failure = lastFailures?.[object]
   if (failure?.version !== entry.version || failure.finding === undefined) return false
@@ -59,7 +59,8 @@ function isFindingAccepted({ sighting, object, release: { entry } }: HaltReport,
   const open = findings.filter((one) => one.object === object && one.accepted !== true)
   const areAllListed = result?.version === entry.version && result.totals?.open === open.length
   if (!areAllListed || open.length === 0) return false
-  return open.every(({ id }) => commands.acceptances?.has(entry.hash, id) === true)
+  const passed = listPassed(commands.log, object, sighting.signed.record.objects[object]?.version ?? 0, result)
+  return open.every((one) => isFindingAccepted(commands, entry.hash, { ...one, level: 'data' }, passed))
 }
 
 /** Most annexes share this list, so it must never be modified. */

@@ -1,6 +1,5 @@
 /** The usual way to switch: the old version stops before the new one starts (SPEC L2, L3, Z3). */
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import type { Done } from '../../protocol/events.ts'
 import { attemptOf } from '../../protocol/lifecycle.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
 import type { FutureSimulationObjects } from '../objects/future-sos.ts'
@@ -22,7 +21,7 @@ export interface StoppingObject {
 }
 
 /**
- * Takes the object out of service, drains it, transforms its state, proves the new version, and commits. The methods are in that
+ * Takes the object out of service, drains it, transforms its state, proves the new version, compares the data, and commits. The methods are in that
  * order. Each phase is stored before its command runs, and the old state is never modified, so the steps from `transform` on can be
  * repeated after a crash.
  */
@@ -82,24 +81,7 @@ export class StopFirstSwitch implements Switch {
     const { current, futures } = state
     const from = current === null ? null : { attempt: current.attempt, version: current.version, future: futures }
     const location = { ...this.#object.host.adopted.flagOf(state), ...this.inPlace }
-    this.attempt.run({ command: 'transform', ...id, from, ...location }, (done) => this.#onTransformed(done))
-  }
-
-  #onTransformed({ isDataChanged }: Done): void {
-    const { rehearsals } = this.#object.host
-    this.#isComparing = isDataChanged === true && rehearsals?.beginComparison(this.attempt.state) === true
-    if (this.#isComparing) this.#object.reason = COMPARING
-    else this.#prove()
-  }
-
-  /** The comparison has recorded its findings as a failure in this step, unless an operator had accepted them (L55). */
-  #onCompared(): void {
-    const { state } = this.attempt
-    const halt = state.failures.find(({ entry, finding }) => entry === attemptOf(state).entry && finding !== undefined)
-    this.#isComparing = false
-    this.#object.reason = undefined
-    if (halt === undefined) this.#prove()
-    else this.attempt.halt(halt.reason)
+    this.attempt.run({ command: 'transform', ...id, from, ...location }, () => this.#prove())
   }
 
   #prove(): void {
@@ -108,7 +90,17 @@ export class StopFirstSwitch implements Switch {
     const past = this.#object.pastOf(id.version)
     // The future simulation objects above the new version keep running, with the new version as their delegate.
     const future = this.#object.futureSos.loaded().filter((one) => one > id.version)
-    this.attempt.run({ command: 'prove', ...id, past, future, ...this.inPlace }, () => this.commit())
+    this.attempt.run({ command: 'prove', ...id, past, future, ...this.inPlace }, () => this.#compare())
+  }
+
+  /** The new version has started, and has had no call. It is committed only if it has kept this host's data (L55). */
+  #compare(): void {
+    const verdict = this.#object.host.rehearsals?.judgeAttempt(this.attempt.state) ?? { step: 'commit' }
+    if (this.#isComparing || verdict.step === 'wait')
+      this.#object.reason = verdict.step === 'wait' ? COMPARING : undefined
+    this.#isComparing = verdict.step === 'wait'
+    if (verdict.step === 'commit') this.commit()
+    if (verdict.step === 'return') this.attempt.rollBack(verdict.reason)
   }
 
   protected commit(): void {
@@ -124,7 +116,11 @@ export class StopFirstSwitch implements Switch {
 
   advance(now: number): number {
     if (this.awaits === 'data' && this.#adoptionStep === 'given') this.#beginTransform()
-    if (this.#isComparing && !this.#object.host.rehearsals!.isComparing(this.attempt.state)) this.#onCompared()
+    if (this.#isComparing) {
+      this.#compare()
+      // The parts of the peer that run before its objects have not seen this commit or rollback yet.
+      return this.#isComparing ? NEVER : now
+    }
     return this.awaits === 'confirmation' ? this.confirmPermit(now) : NEVER
   }
 

@@ -61,8 +61,6 @@ export interface SwitchControls {
   onFailure(event: Done, now: number): void
   /** Records that the version has failed on this peer, and rolls back (L4, L5). */
   fail(reason: string): void
-  /** Rolls back for a failure that has already been recorded. */
-  halt(reason: string): void
   /** Rolls back without blaming the version. */
   rollBack(reason: string): void
 }

@@ -411,11 +411,6 @@ export class Upgrade implements SwitchControls {
     this.#abandon(attempt)
   }
 
-  halt(reason: string): void {
-    this.#owner.persistState({ ...this.state, interruptions: 0, progress: {} })
-    this.rollBack(reason)
-  }
-
   /** @param attempt the attempt of the copy, if the object is still waiting */
   fail(reason: string, attempt = this.id.attempt): void {
     const { state, host } = this.#owner

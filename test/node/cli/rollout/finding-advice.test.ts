@@ -91,13 +91,13 @@ describe('the advice after a finding', () => {
     assert.equal(await countPolls(outdated), 1)
   }).timeout(60_000)
 
-  it('Q20: "accept" covers only the reported findings if the rehearsal has ended early', () => {
+  it('L24: "accept" covers only the reported findings if data would be lost', () => {
     const status = statusReporting(['a'])
     for (const one of [status, ...status.peers]) Object.assign(one, { takesAcceptances: true })
     const decide = () => acceptAll({ status, hash: 'hash', version: 2 }, { describe: () => undefined } as never)
-    assert.partialDeepStrictEqual(decide(), { what: 'approve' })
-    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { isPartial: true })
     assert.deepEqual(decide(), { what: 'accept', target: 'hash', ids: ['a'] })
+    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { level: 'responses' })
+    assert.partialDeepStrictEqual(decide(), { what: 'approve' })
   })
 
   it('Q40: deploy does not ask again about findings that it has accepted', async () => {

@@ -64,12 +64,8 @@ export interface ShippedRelease extends ReleasePlan {
   readonly rehearsals: ObservedRehearsal[]
   /** The ids of what the last rehearsal of each host has found, in its files or in the database. */
   readonly findings: Map<number, readonly string[]>
-  /** Whether a host with a sandbox has rehearsed it. */
-  wasRehearsed?: true
-  /** Whether a host without a sandbox has begun to compare its migrated data. */
+  /** Whether a host has begun to compare its migrated data. */
   wasCompared?: true
-  /** For each host without a sandbox, the ids of what each comparison of its migrated data has found. */
-  readonly comparisons: Map<number, readonly string[][]>
   /** The ids that the operator has accepted. */
   readonly accepted: Set<string>
   /** The release that was deployed while this one waited for a decision about its rehearsal. */

@@ -20,7 +20,8 @@ import {
   stoppedRunOf
 } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
-import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
+import { uncomparedDataId } from '../../../../src/upgrade/peer-rehearsal.ts'
+import { LINEAGE, OBJECT, type ShippedRelease, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
 import { UNREHEARSED } from './database-law.ts'
 import { ACCEPTING_MS, Releases } from './releases.ts'
 import type { ApplicationSite } from './site.ts'
@@ -38,7 +39,8 @@ const OPTIONS = {
   canary: TEXT,
   append: FLAG,
   force: FLAG,
-  'skip-database-rehearsal': FLAG
+  'skip-database-rehearsal': FLAG,
+  'skip-data-comparison': FLAG
 }
 
 /** Whether an option leads to the rollback that a command was refused. After another service's version, that may take an abort. */
@@ -105,7 +107,7 @@ export class ApplicationCommands {
       case 'abort':
         return target === undefined ? undefined : this.#sign({ what, target })
       case 'hasten':
-        return target === undefined ? undefined : this.#hasten(target, flags['skip-database-rehearsal'] === true)
+        return target === undefined ? undefined : this.#hasten(target, flags)
       case 'accept':
         return target === undefined ? undefined : this.#accept(target)
       case 'retry':
@@ -136,30 +138,29 @@ export class ApplicationCommands {
     return this.#site.status().log.find(({ hash, rehearsesDatabase }) => hash === target && rehearsesDatabase)?.version
   }
 
-  #hasten(target: string, skipsRehearsal: boolean): void {
-    if (skipsRehearsal) {
+  #hasten(target: string, flags: { 'skip-database-rehearsal'?: boolean; 'skip-data-comparison'?: boolean }): void {
+    if (flags['skip-database-rehearsal']) {
       const version = this.#findRehearsed(target)
       if (version === undefined) throw new Refusal('Usage', 'the version rehearses no database')
       this.#signAcceptance(version, [UNREHEARSED.id])
     }
+    const release = this.#findRelease(target)
+    if (flags['skip-data-comparison'] && release) this.#signAcceptance(release.version, [uncomparedDataId(OBJECT)])
     this.#sign({ what: 'hasten', target })
   }
 
-  /** The operator accepts findings only about releases whose database is rehearsed, and those of comparisons. */
+  #findRelease(target: string): ShippedRelease | undefined {
+    return this.#site.chronicle.releases.find(({ entry }) => entry.hash === target)
+  }
+
   #accept(hash: string): void {
     const site = this.#site
-    const version = this.#findRehearsed(hash)
-    if (version === undefined) return this.#acceptCompared(hash)
+    const version = this.#findRelease(hash)?.version
+    if (version === undefined) return
     const content = acceptAll({ status: site.status(), hash, version }, this.#making)
     if ('settled' in content) site.note(`nothing is signed: ${content.settled.text}`)
     else if (content.what === 'accept') this.#signAcceptance(version, content.ids)
-    else site.journal.report('law 16', `"accept" waives all rehearsals of version ${version}`)
-  }
-
-  #acceptCompared(hash: string): void {
-    const release = this.#site.chronicle.releases.find(({ entry }) => entry.hash === hash)
-    const ids = new Set([...(release?.comparisons.values() ?? [])].flat(2))
-    if (ids.size > 0) this.#signAcceptance(release!.version, [...ids])
+    else site.journal.report('law 19', `"accept" covers more than the findings about version ${version}`)
   }
 
   #signAcceptance(version: number, ids: readonly string[]): void {

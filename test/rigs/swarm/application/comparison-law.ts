@@ -1,62 +1,117 @@
 /**
- * Plays the comparisons of the hosts without a sandbox, and judges law 19: such a host starts a release on data that its migration has
- * changed only after a clean comparison, an operator's command, or the rehearsal of a host with a sandbox (SPEC L55).
+ * Gives the hosts different data, plays their comparisons, and judges law 19: no host commits a version that has lost some of its data
+ * unless an operator has accepted that, and no host halts for anything else (SPEC L55). What an attempt has lost is decided when its
+ * version starts, so the law holds whether or not the peer asks for a comparison.
  */
 import type { Machine } from '../../../../sim/machine/machine.ts'
-import type { Event } from '../../../../src/overlay/protocol/events.ts'
-import { type HaltingFinding, notComparedId } from '../../../../src/upgrade/peer-rehearsal.ts'
+import type { Peer } from '../../../../src/overlay/peer.ts'
+import { failedComparisonId, type HaltingFinding, uncomparedDataId } from '../../../../src/upgrade/peer-rehearsal.ts'
+import { FINDING_IDS } from '../daemon.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
 import type { Observations } from './observations.ts'
 
-const LOST: HaltingFinding = {
-  id: `${OBJECT}:lost:table:notes`,
-  rank: 'data',
-  level: 'data',
-  text: 'rows went missing'
-}
+const lossOf = (id: string): HaltingFinding => ({ id, rank: 'data', level: 'data', text: 'rows went missing' })
+
+const ITEMS = lossOf(FINDING_IDS.data)
+const DUPLICATES = lossOf(`${OBJECT}:lost:table:notes`)
+const SESSIONS = lossOf(`${OBJECT}:lost:table:sessions`)
 const AT_LIMIT: HaltingFinding = {
-  id: notComparedId(OBJECT, 'time'),
+  id: failedComparisonId(OBJECT, 'time'),
   rank: 'unknown',
   level: 'data',
   text: 'the comparison ran out of time'
 }
 
-export const changesData = ({ version, fault }: ShippedRelease): boolean => fault === 'loses-data' || version % 2 === 0
-
-/** Returns what a comparison will find. */
-export function beginComparison(
-  { chronicle, troubles }: Observations,
-  machine: Machine,
-  release: ShippedRelease
-): HaltingFinding[] {
-  release.wasCompared = true
-  if (troubles.strike('no-copy', machine, release)) return [AT_LIMIT]
-  return chronicle.faultOf(release.version) === 'loses-data' ? [LOST] : []
+/** The versions whose migrations an attempt has run, and what they have lost. */
+interface Attempt {
+  readonly releases: readonly ShippedRelease[]
+  readonly losses: readonly HaltingFinding[]
+  hasBeenUnreadable?: true
 }
 
-/** Records the results that a host's daemon has delivered. */
-export function watchComparisons({ chronicle }: Observations, { index }: Machine, event: Event): void {
-  if (event.type !== 'rehearsal' || event.result === undefined) return
-  const { version, scope, comparison } = event.result
-  const release = chronicle.get(version)
-  if (release === undefined) return
-  const ids = event.lists!.findings.map(({ id }) => id)
-  if (scope !== 'conversions') release.wasRehearsed = true
-  else if (comparison === undefined) release.comparisons.set(index, [...(release.comparisons.get(index) ?? []), ids])
-}
+const isAccepted = ({ releases }: Attempt, { id }: HaltingFinding): boolean =>
+  releases.some(({ accepted }) => accepted.has(id))
 
-export function judgeComparedStart(
-  { chronicle, journal }: Observations,
-  machine: Machine,
-  release: ShippedRelease
-): void {
-  const hasData = (chronicle.installed.get(machine.index) ?? 0) > 0
-  if (!hasData || !changesData(release)) return
-  if (release.wasRehearsed || chronicle.isOrdered('hasten', release)) return
-  const comparisons = release.comparisons.get(machine.index) ?? []
-  const passed = comparisons.findLast((ids) => ids.every((id) => release.accepted.has(id)))
-  if (passed?.length === 0) return journal.meet('law 19: a release starts after a clean comparison')
-  if (passed !== undefined) return journal.meet('law 19: a release starts after its findings were accepted')
-  const why = comparisons.length === 0 ? 'without a comparison' : 'although nobody has accepted its finding'
-  journal.report('law 19', `${machine.id} starts version ${release.version} on migrated data ${why}`)
+export class HostData {
+  readonly #seen: Observations
+  readonly #clearsSessions: boolean
+  readonly #attempts = new Map<Machine, Attempt>()
+  /** The hosts that have seen their old version clear its sessions. A real one stores that. */
+  readonly #learned = new Set<Machine>()
+
+  constructor(seen: Observations, clearsSessions: boolean) {
+    this.#seen = seen
+    this.#clearsSessions = clearsSessions
+  }
+
+  /** A version has started on a host's migrated data. Rollbacks and first installations have their own rules. */
+  onStarted(machine: Machine, release: ShippedRelease): void {
+    const { chronicle, troubles } = this.#seen
+    const held = chronicle.installed.get(machine.index) ?? 0
+    this.#attempts.delete(machine)
+    if (held === 0 || release.origin !== release.version) return
+    const releases = chronicle.releases.filter(({ version }) => held < version && version <= release.version)
+    const attempt = { releases, losses: [] as HaltingFinding[] }
+    // A migration whose loss the operator has accepted stays in the later releases. Any other is fixed by the next one.
+    const hasItsFault = (one: ShippedRelease): boolean => one === release || one.accepted.has(ITEMS.id)
+    if (releases.filter(hasItsFault).some(({ version }) => chronicle.faultOf(version) === 'loses-data'))
+      attempt.losses.push(ITEMS)
+    const dropsDuplicates = troubles.find('duplicates', machine) !== undefined
+    if (dropsDuplicates) attempt.losses.push(DUPLICATES)
+    if (dropsDuplicates) troubles.strike('duplicates', machine, release)
+    this.#attempts.set(machine, attempt)
+  }
+
+  /** Returns what the comparison of the host's attempt will find. */
+  compare(machine: Machine, release: ShippedRelease): HaltingFinding[] {
+    const attempt = this.#attempts.get(machine)!
+    release.wasCompared = true
+    if (this.#seen.troubles.find('slow-disk', machine) !== undefined) {
+      // That may hold the roll-out up, but it is no reason to suspect the release.
+      release.wasTroubled = true
+      attempt.hasBeenUnreadable = true
+      return [AT_LIMIT]
+    }
+    return [...attempt.losses, ...(this.#clearsSessions && !this.#learned.has(machine) ? [SESSIONS] : [])]
+  }
+
+  /** Returns what remains of that after the old version has started again. */
+  control(machine: Machine): readonly HaltingFinding[] {
+    if (this.#clearsSessions) this.#seen.journal.meet('law 19: a host learns what the old version changes by starting')
+    this.#learned.add(machine)
+    return this.#attempts.get(machine)!.losses
+  }
+
+  judgeCommit(machine: Machine, release: ShippedRelease): void {
+    const { journal } = this.#seen
+    const attempt = this.#attempts.get(machine)
+    this.#attempts.delete(machine)
+    if (attempt === undefined) return
+    const isWaived = release.accepted.has(uncomparedDataId(OBJECT)) || release.accepted.has(AT_LIMIT.id)
+    if (isWaived) return
+    const what = `${machine.id} commits version ${release.version}`
+    if (attempt.hasBeenUnreadable) return journal.report('law 19', `${what} although its comparison could not run`)
+    if (!attempt.losses.every((one) => isAccepted(attempt, one)))
+      return journal.report('law 19', `${what} with a loss that nobody has accepted`)
+    if (attempt.losses.length === 0) journal.meet('law 19: a host commits after a clean comparison')
+    else journal.meet('law 19: a host commits a loss that was accepted')
+  }
+
+  /** A host has just reported that a release has failed there. */
+  judgeHalt(machine: Machine): void {
+    const { comparison, failures } = (machine.peer as Peer).queries.objects.get(OBJECT)!.state
+    const attempt = this.#attempts.get(machine)
+    const failure = failures.at(-1)
+    if (attempt === undefined || failure?.finding === undefined || failure.entry !== comparison?.entry) return
+    const { journal } = this.#seen
+    const what = `${machine.id} halts version ${failure.version}`
+    if (attempt.hasBeenUnreadable) return journal.report('law 19', `${what} although its comparison has seen nothing`)
+    if (attempt.losses.length === 0) return journal.report('law 19', `${what} although it has lost nothing`)
+    const known = (machine.peer as Peer).queries.acceptances.filter(({ body }) =>
+      attempt.releases.some(({ entry }) => entry.hash === body.target)
+    )
+    if (attempt.losses.every(({ id }) => known.some(({ body }) => body.ids.includes(id))))
+      return journal.report('law 19', `${what} for a loss that it knows to be accepted`)
+    if (attempt.releases.at(-1)!.wasServed) journal.meet('law 19: a host finds a loss after others have committed')
+  }
 }

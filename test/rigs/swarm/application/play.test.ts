@@ -6,13 +6,14 @@ import type { ApplicationEpisode, ApplicationStep } from '../../../../sim/swarm/
 import { simplifyApplicationEpisode } from '../../../../sim/swarm/shrink.ts'
 import { shrink } from '../../../../sim/swarm/shrinker.ts'
 import type { Authority, Effect, Event } from '../../../../src/overlay/protocol/events.ts'
-import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
+import { targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { HALT_KEYS, STEADY_RELEASES } from '../../../../src/overlay/protocol/snapshot.ts'
+import type { Rehearsals } from '../../../../src/overlay/rollout/scheduling/rehearsals.ts'
 import { option, step, upstart } from '../../../../src/remedy.ts'
 import { isAcceptance } from '../../../../src/upgrade/peer-rehearsal.ts'
 import type { Standing } from '../../../../src/upgrade/standing/standing.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
-import { SIDE_OBJECT } from './chronicle.ts'
+import { OBJECT, SIDE_OBJECT } from './chronicle.ts'
 import { playApplication } from './play.ts'
 
 /** Each line has an episode that once failed, and the behaviour that it shows. The first one has a halt and a night. */
@@ -73,15 +74,31 @@ class EntangledDaemon extends SimulatedDaemon {
   }
 }
 
-/** After a restart, it no longer knows that it owes a comparison. */
+/** Like release 0.11.0, it trusts the data of the canary: it does not compare a version that another host runs. */
 class UncomparingDaemon extends SimulatedDaemon {
-  constructor(host: DaemonHost, authority: Authority) {
-    const { disk } = host.machine
-    for (const key of [...disk.keys()]) {
-      const { rehearsal, ...state } = (disk.get(key) ?? {}) as Partial<ObjectState>
-      if (rehearsal !== undefined) disk.set(key, state)
+  #mayCompare: Rehearsals['mayCompare'] | undefined
+
+  override step(event: Event, now: number): Effect[] {
+    const rehearsals = this.queries.objects.get(OBJECT)?.host.rehearsals
+    const isServed = (version: number): boolean =>
+      this.queries.records().some(({ objects }) => objects[OBJECT]?.version === version)
+    if (rehearsals !== undefined) {
+      this.#mayCompare ??= rehearsals.mayCompare.bind(rehearsals)
+      rehearsals.mayCompare = (state) => this.#mayCompare!(state) && !isServed(targetOf(state.phase))
     }
-    super(host, authority)
+    return super.step(event, now)
+  }
+}
+
+/** It takes the changes that a start makes to its own data for a loss. */
+class UnlearningDaemon extends SimulatedDaemon {
+  override step(event: Event, now: number): Effect[] {
+    const isExplained = event.type === 'rehearsal' && event.result?.comparison && event.result.level === undefined
+    const isControl = this.queries.objects.get(OBJECT)?.state.phase.name !== 'proving'
+    return super.step(
+      isExplained && isControl ? { type: 'rehearsal', object: OBJECT, number: event.number } : event,
+      now
+    )
   }
 }
 
@@ -180,10 +197,10 @@ async function assertFound(
   steps: ApplicationStep[],
   Faulty: typeof SimulatedDaemon,
   kind: RegExp,
-  unconfined: number[] = []
+  more: Partial<ApplicationEpisode> = {}
 ): Promise<void> {
   const first: ApplicationStep = { what: 'deploy', schedule: 'immediate', thenMs: 60_000 }
-  const episode = { seed: 1, hosts: 2, steps: [first, ...steps], unconfined }
+  const episode = { seed: 1, hosts: 2, steps: [first, ...steps], ...more }
   assert.deepEqual((await playApplication(episode)).breaches, [])
   assert.match((await playApplication(episode, Faulty)).breaches.map((one) => one.kind).join(), kind)
 }
@@ -224,7 +241,7 @@ describe('scripts/swarm --application', function () {
     assertFound(LATER_WAVE, ForgetfulAdviser, /law 13/))
 
   it('a host that does not wait for a smoke test breaks law 14', () =>
-    assertFound([TESTED], ImpatientDaemon, /law 14.*before it has passed/))
+    assertFound([{ ...TESTED, schedule: 'gradual' }], ImpatientDaemon, /law 14.*before it has passed/))
 
   it('a peer that clears an untested release breaks law 14', () =>
     assertFound([TESTED], UntestingDaemon, /law 14.*without its smoke test/))
@@ -281,17 +298,28 @@ describe('scripts/swarm --application', function () {
       /law 18.*does not return/
     ))
 
-  it('a host that forgets its comparison in a crash breaks law 19 @long', () =>
+  it('a host that trusts the data of the canary breaks law 19', () =>
     assertFound(
       [
-        { what: 'deploy', schedule: 'immediate', fault: 'loses-data', thenMs: 60_000, until: 'comparing' },
-        { what: 'off', host: 'reporter', isClean: false, thenMs: 1000 },
-        { what: 'all-on', thenMs: 40_000 }
+        { what: 'trouble', kind: 'duplicates', host: 1, lastsMs: 200_000, thenMs: 0 },
+        { what: 'deploy', schedule: 'pinned', thenMs: 150_000 }
       ],
       UncomparingDaemon,
-      /law 19.*without a comparison/,
-      [0, 1]
+      /law 19.*a loss that nobody has accepted/
     ))
+
+  it('a host that takes "hasten" for an acceptance breaks law 19 @long', () =>
+    assertFound(
+      [
+        { what: 'deploy', schedule: 'manual', fault: 'loses-data', thenMs: 5000 },
+        { what: 'hasten', back: 0, thenMs: 60_000 }
+      ],
+      HastyDaemon,
+      /law 19.*a loss that nobody has accepted/
+    ))
+
+  it('a host that halts for the sessions that every start clears breaks law 19 @long', () =>
+    assertFound([RELEASE], UnlearningDaemon, /law 19.*has lost nothing/, { clearsSessions: true }))
 
   it('a plain undo that ends a soak breaks law 5 @long', () =>
     assertFound(

@@ -134,6 +134,7 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
       const name = deed.what === 'pause-release' ? 'pause' : deed.what
       if (release === undefined) return
       if (name === 'skip-rehearsal') await commands.run('hasten', `${release.version}`, '--skip-database-rehearsal')
+      else if (name === 'skip-comparison') await commands.run('hasten', `${release.version}`, '--skip-data-comparison')
       else await commands.run(name, `${release.version}`)
     }
   }

@@ -266,7 +266,6 @@ export class Releases {
       tests: [],
       rehearsals: [],
       findings: new Map(),
-      comparisons: new Map(),
       accepted: new Set(),
       isGuarded,
       servedMs: 0,

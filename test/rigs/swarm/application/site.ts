@@ -17,12 +17,13 @@ import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { discardDamaged, REPORT_KEYS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { Generator } from '../../../../src/prng.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import type { HaltingFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
 import { judgeCanary } from './canary-law.ts'
 import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Clients } from './clients.ts'
 import { judgeFetching, judgeRehearsedCode } from './code-laws.ts'
-import { beginComparison, changesData, judgeComparedStart, watchComparisons } from './comparison-law.ts'
+import { HostData } from './comparison-law.ts'
 import { beginRehearsal, judgeRehearsedRun, watchRehearsals } from './database-law.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
@@ -97,13 +98,16 @@ export class ApplicationSite implements Witness {
   /** What each process was last told that its host lacks. */
   readonly #lacks = new Map<Machine, { process: number; entries: string[] }>()
   readonly #unconfined: readonly number[]
-  /** The hosts that have loaded a version since they last began to migrate. An attempt that resumes after a crash loads none. */
-  readonly #warmed = new Set<Machine>()
+  readonly #data: HostData
   #differences: ReadonlySet<string> = new Set()
   #added = 0
 
   /** @param Daemon lets a test plant a defect */
-  constructor({ seed, hosts, steps, unconfined = [] }: ApplicationEpisode, Daemon = SimulatedDaemon) {
+  constructor(
+    { seed, hosts, steps, unconfined = [], clearsSessions = false }: ApplicationEpisode,
+    Daemon = SimulatedDaemon
+  ) {
+    this.#data = new HostData(this, clearsSessions)
     this.#unconfined = unconfined
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
@@ -272,18 +276,13 @@ export class ApplicationSite implements Witness {
     if (command.object !== OBJECT || !('version' in command)) return
     const release = this.chronicle.get(command.version)!
     const machine = this.fleet.machines[node]!
-    const isUnconfined = this.#unconfined.includes(node)
-    if (command.command === 'warm') this.#warmed.add(machine)
     if (command.command === 'warm' && release.version !== this.chronicle.installed.get(node))
       this.#judgeProvisions(machine, release, 'loads')
-    // A comparison takes a while, so such a host has made its last decision when it begins to migrate.
-    const isDecided = isUnconfined
-      ? command.command === 'transform' && this.#warmed.delete(machine)
-      : command.command === 'prove'
-    if (command.command === 'prove') this.note(`${peerName(node)} starts version ${release.version}`)
-    if (isDecided) this.#judgeDecision(machine, release)
+    if (command.command === 'serve') this.#data.judgeCommit(machine, release)
     if (command.command !== 'prove') return
-    if (isUnconfined) judgeComparedStart(this, machine, release)
+    this.note(`${peerName(node)} starts version ${release.version}`)
+    this.#judgeDecision(machine, release)
+    this.#data.onStarted(machine, release)
     release.wasStarted = true
     this.#onTried(machine, release)
     const { brokenOn } = this.fleet.world
@@ -308,7 +307,8 @@ export class ApplicationSite implements Witness {
     judgeClearing(this, machine)
     judgeSending(this, machine, effects)
     watchRehearsals(this, machine, event, effects)
-    watchComparisons(this, machine, event)
+    const isHalt = (effect: Effect): boolean => effect.type === 'alarm' && effect.name === 'UpgradeFailed'
+    if (event.type === 'rehearsal' && effects.some(isHalt)) this.#data.judgeHalt(machine)
     for (const effect of effects) if (effect.type === 'smoke-test') this.#runSmokeTest(machine, effect)
     if (event.type !== 'message' || machine.knownVersion === head) return
     const sender = this.fleet.machines[indexOfPeer(event.from)]!
@@ -510,19 +510,12 @@ export class ApplicationSite implements Witness {
     })
   }
 
-  #comparerOf(machine: Machine): DaemonHost['withoutSandbox'] {
-    return {
-      changesData: (object, version) => object === OBJECT && changesData(this.chronicle.get(version)!),
-      compare: (version) => {
-        const release = this.chronicle.get(version)!
-        const findings = beginComparison(this, machine, release)
-        this.note(
-          `${machine.id} compares the data of version ${version}, and will find [${findings.map(({ id }) => id)}]`
-        )
-        if (findings.length > 0) this.#onTried(machine, release)
-        return findings
-      }
-    }
+  #compareData(machine: Machine, version: number, step: 'compare' | 'control'): readonly HaltingFinding[] {
+    const release = this.chronicle.get(version)!
+    const findings = step === 'compare' ? this.#data.compare(machine, release) : this.#data.control(machine)
+    this.note(`the step "${step}" of version ${version} on ${machine.id} will find [${findings.map(({ id }) => id)}]`)
+    if (findings.length > 0) this.reporter = machine.index
+    return findings
   }
 
   #hostOf(node: number): DaemonHost {
@@ -549,7 +542,8 @@ export class ApplicationSite implements Witness {
         if (findings.length > 0) this.#onTried(machine, release)
         return findings
       },
-      withoutSandbox: this.#unconfined.includes(node) ? this.#comparerOf(machine) : undefined,
+      lacksSandbox: this.#unconfined.includes(node),
+      compare: (object, version, step) => (object === OBJECT ? this.#compareData(machine, version, step) : []),
       hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
       isUnitStopped: () => false,
       doHooksDisagree: () => false,

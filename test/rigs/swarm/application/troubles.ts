@@ -58,6 +58,6 @@ export class Troubles {
     const informed = near.map(({ index }) => told[index]!).filter(({ cleared }) => cleared.has(release))
     if (informed.length === 0) return false
     if (REQUEST_TROUBLES.includes(kind)) return informed.some(({ answered }) => answered.has(release))
-    return kind === 'broken' || informed.some(({ steady }) => steady.has(release))
+    return kind === 'broken' || kind === 'duplicates' || informed.some(({ steady }) => steady.has(release))
   }
 }

@@ -57,7 +57,7 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
   })
 
   it('goes on once the finding is accepted, and keeps the old state until it is discarded', async () => {
-    const effect = (await hasEndedEarly()) ? 'any other finding still halts it' : 'no longer rehearse it'
+    const effect = 'any other finding still halts it'
     assert.match(await site.upstart('accept 2'), new RegExp(`${effect}\n {2}lost data: table entries`))
     await site.untilRuns('Journal', 2)
     assert.equal(await first(), 12)

@@ -125,8 +125,8 @@ describe('the limits of a rehearsal on a peer', () => {
       await rehearse({ settings: { release }, limitMs: 1 })
     ]
     assert.deepEqual(
-      results.map(({ result, lists }) => [result.comparison, ...lists.findings.map(({ id }) => id)]),
-      [['due'], ['due'], ['due', 'IntSet:not-compared:database'], [undefined, 'IntSet:not-compared:time']]
+      results.map(({ lists }) => lists.findings.map(({ id }) => id)),
+      [[], [], ['IntSet:not-compared:database'], ['IntSet:not-compared:time']]
     )
   })
 

@@ -60,7 +60,7 @@ describe('L55: hosts without a sandbox', function () {
     const said = await site.upstart('deploy notes')
     assert.match(said, /warning: without a sandbox on a \S+, b \S+, the responses of Notes.* install bubblewrap/)
     assert.match(said, /checked: a comparison of the migrated data on \w+ \(1 row, 1 file, without the rollback\)/)
-    assert.match(said, /not checked: .*responses of Notes, the rollback and migrations at the start/)
+    assert.match(said, /not checked: .*responses and the rollback, because this host has no sandbox/)
   })
 
   it('halt a migration that deletes notes, keep serving all of them, and delete their copies', async () => {
@@ -82,18 +82,17 @@ describe('L55: hosts without a sandbox', function () {
     await site.untilRuns('Notes', 4)
   })
 
-  it('serve the old code again at the time limit, blame nothing, and go on after "hasten" and "retry"', async () => {
+  it('serve the old code again at the time limit, blame nothing, and go on only after the order to skip the comparison', async () => {
     const limited = `${SETTINGS}rehearse: { limit: 1ms }\n`
     app.commit('Delete all', { 'migrations/004.sql': 'DELETE FROM notes', 'upstart-service.yaml': limited })
-    assert.match(await site.upstart('deploy notes', 5), /ran out of time.*--only Notes:not-compared:time/s)
+    assert.match(await site.upstart('deploy notes', 5), /ran out of time.*--only Notes:not-compared:real-time/s)
     await untilHalted(5)
     assert.deepEqual(await countNotes(), [1, 1])
     assert.deepEqual(
-      (await listKinds()).filter((kind) => kind.startsWith('rehearsal')),
-      ['rehearsal-incomplete']
+      (await listKinds()).filter((kind) => /rehearsal|comparison|halted/.test(kind)),
+      ['comparison-incomplete']
     )
-    await site.upstart('hasten 5 --root root.json --sign me --peer', 0, site.fleet.bootstrap[0]!)
-    await site.upstart('retry 5')
+    await site.upstart('hasten 5 --skip-data-comparison --root root.json --sign me --peer', 0, site.fleet.bootstrap[0]!)
     await site.untilRuns('Notes', 5)
     assert.deepEqual(await countNotes(), [0, 0])
   })
