@@ -125,6 +125,7 @@ export class OldFleetRun {
       '# The other commands keep working.',
       withoutWaiting(`${old} deploy shop`),
       ...['status', 'history', 'pause', 'resume', 'hasten 2', 'wait 2', 'undo', 'renew'].map((one) => `upstart ${one}`),
+      lacks('upstart doctor 2>&1 || true', 'TypeError'),
       '# An operator updates one host by hand.',
       `scp ${this.#archive} root@${first}:`,
       `${onFirst} 'sh /opt/upstart-peer/install upstart-peer.tar.gz && systemctl restart upstart-peer'`,
