@@ -319,7 +319,7 @@ describe('the timers of host patch', () => {
     const turn = { purpose: 'reboot', stage: 'working', since: Date.parse(calmStatus().at) / 1000 }
     assert.equal(withOther({ ...patching, turn }), undefined)
     assert.match(withOther({ ...patching, turn: { ...turn, since: 0 } })!, /cannot be reached/)
-    assert.match(withOther({ patch: undefined })!, /earlier release/)
+    assert.match(withOther({ patch: undefined })!, /not published its patches/)
     assert.equal(withOther({ patch: { last: { state: 'failed' } }, gone: true }), undefined, 'the host was removed')
     assert.match(
       findFleetObstacle({
