@@ -8,7 +8,7 @@ import { byObjectSchema, lenient } from './record.ts'
 export interface Baseline extends Figures {
   readonly version?: number | undefined
   readonly perSecond?: number | undefined
-  /** The HTTP responses, with those that had a 4xx status as `failed`. Releases up to 0.2.0 do not count them. */
+  /** The HTTP responses, with those that had a 4xx status as `failed`. */
   readonly clientErrors?: CallCounts | undefined
 }
 
@@ -36,7 +36,7 @@ export interface TrafficReport {
   readonly version: number
   /** The number of calls since the peer started to run this version. It is published in steps, so other peers know only a lower bound. */
   readonly served: number
-  /** The number of requests for the health path, which `served` leaves out. It is omitted if it is 0, and by releases up to 0.2.0. */
+  /** The number of requests for the health path, which `served` leaves out. It is omitted if it is 0. */
   readonly probes?: number | undefined
   readonly perSecond: number
   /** The calls since the failure rate or the latency last changed. */
@@ -44,11 +44,11 @@ export interface TrafficReport {
   /** The usual figures of this version on the peer. They are present only while the recent calls are slower or fail more often. */
   readonly usual?: Figures | undefined
   readonly baseline?: Baseline | undefined
-  /** The latest error, while the figures show failures. Releases up to 0.6.0 omit this field and the following ones. */
+  /** The latest error, while the figures show failures. */
   readonly fault?: string | undefined
   /** The masked name of an application's route that has failed most, among those that have not worked again. */
   readonly route?: string | undefined
-  /** Set if the error rate is normal again, and the figures are kept only for that route. Releases up to 0.8.0 omit it. */
+  /** Set if the error rate is normal again, and the figures are kept only for that route. */
   readonly awaitsOnlyRoute?: true | undefined
   /** Set if the failing routes had served well at this version. */
   readonly hadWorked?: true | undefined
@@ -56,14 +56,13 @@ export interface TrafficReport {
   readonly hasRecovered?: true | undefined
   /**
    * The requests that show whether the version has ever worked here (SPEC L52). They are present while calls fail, except in
-   * releases up to 0.8.0.
+   * reports that were stored before 0.9.0.
    */
   readonly requests?: CallCounts | undefined
-  /** Set if the failures behind an alarm are requests that their clients have abandoned. Releases up to 0.8.0 omit it. */
+  /** Set if the failures behind an alarm are requests that their clients have abandoned. */
   readonly onlyAbandoned?: true | undefined
-  /** Set if an application had served requests before its alarm, and the failures are not yet known to last. Releases up to 0.9.0 omit it. */
+  /** Set if an application had served requests before its alarm, and the failures are not yet known to last. */
   readonly mayPass?: true | undefined
-  /** Releases up to 0.7.0 neither publish nor read this field. */
   readonly routeFindings?: RouteFindings | undefined
 }
 

@@ -205,7 +205,7 @@ const APPLICATION_KEYS = {
   revert: { schema: commandSchema.optional() },
   /** Whether every difference that a rehearsal finds halts the roll-out. The default is false. */
   strict: { schema: z.boolean().default(false).describe('Whether every changed response halts the roll-out.') },
-  /** Whether a version starts while the old one serves, so that no request waits. It needs peers of release 0.6.0, and no `data`. */
+  /** Whether a version starts while the old one serves, so that no request waits. It needs a service without `data`. */
   overlap: {
     schema: z
       .boolean()
@@ -217,19 +217,19 @@ const APPLICATION_KEYS = {
   },
   /**
    * Maps prefixes of request paths to shipped directories, like `{ '/static/': 'staticfiles' }`. If the program responds with 404
-   * below a prefix, the peer sends the file of the running, the next or the previous version. It needs peers of release 0.6.0.
+   * below a prefix, the peer sends the file of the running, the next or the previous version.
    */
   assets: { schema: assetsSchemaOf(assetDirectorySchema).optional(), feature: ASSETS },
   /** The paths in those directories that were symlinks when the version was packed. The peer sends nothing at or below them. */
   assetSymlinks: { schema: z.array(z.string()).max(MAX_ASSET_SYMLINKS).optional(), feature: ASSETS, isComputed: true },
-  /** How long the program may take to become healthy, like '5m'. It needs peers of release 0.6.0. The default is '1m'. */
+  /** How long the program may take to become healthy, like '5m'. The default is '1m'. */
   startsWithin: {
     schema: timeLimitSchema('1d')
       .optional()
       .describe('How long the service may take to become healthy. The default is 1m.'),
     feature: TIME_LIMITS
   },
-  /** How long the program may take to exit after its stop signal. It needs peers of release 0.6.0. The default is '30s'. */
+  /** How long the program may take to exit after its stop signal. The default is '30s'. */
   stopsWithin: {
     schema: timeLimitSchema('1h')
       .optional()
@@ -238,7 +238,7 @@ const APPLICATION_KEYS = {
   },
   /**
    * Background processes by name. They run only while the version is committed, on every peer of the program or on those with the
-   * `label`, like 'clock=here'. They need peers of release 0.6.0.
+   * `label`, like 'clock=here'.
    */
   workers: {
     schema: byWorkerSchema(z.strictObject(workerFields)).optional(),
@@ -246,14 +246,14 @@ const APPLICATION_KEYS = {
   },
   /** Migrates a database that all hosts share, on the host that the schedule names. Only `deploy` of a service file sets it (SPEC L40). */
   migrateOnce: { schema: commandSchema.optional(), feature: { name: 'migrate-once', since: '0.6.0' } },
-  /** Patterns for the scratch files that a version takes over, because they check their own inputs. It needs peers of release 0.6.0. */
+  /** Patterns for the scratch files that a version takes over, because they check their own inputs. */
   caches: {
     schema: z.array(scratchPatternSchema).max(MAX_PATHS).optional(),
     feature: { name: 'caches', since: '0.6.0' }
   },
   /**
    * Whether `migrate` is left out if it does nothing on a copy of the data. That is sound only if the command records in the data
-   * what it has applied. It needs peers of release 0.6.0.
+   * what it has applied.
    */
   skipNoopMigrate: {
     schema: z
@@ -264,12 +264,12 @@ const APPLICATION_KEYS = {
       ),
     feature: { name: 'skip-noop-migrate', since: '0.6.0' }
   },
-  /** The tables that rehearsals do not compare, like 'cache_*'. Peers keep their rows. It needs peers of release 0.7.0. */
+  /** The tables that rehearsals do not compare, like 'cache_*'. Peers keep their rows. */
   scratchTables: {
     schema: z.array(tablePatternSchema).max(MAX_PATHS).optional(),
     feature: { name: 'scratch-tables', since: '0.7.0' }
   },
-  /** The signal that stops the program. Each worker has its own. Both need peers of release 0.7.0. The default is 'SIGTERM'. */
+  /** The signal that stops the program. Each worker has its own. The default is 'SIGTERM'. */
   stopSignal: {
     schema: stopSignalSchema
       .optional()
@@ -278,12 +278,11 @@ const APPLICATION_KEYS = {
   },
   /**
    * Maps paths in the program's `directory` to directories of the host, like `{ uploads: '/mnt/uploads' }`. The peers never copy or
-   * change those. Each host must allow them with `write:PATH`. It needs peers of release 0.7.0.
+   * change those. Each host must allow them with `write:PATH`.
    */
   volumes: { schema: volumesSchema.optional(), feature: { name: 'volumes', since: '0.7.0' } },
   /**
-   * The Node.js of all commands: its major version, and the path of its program on the host or in the program's `directory`. It
-   * needs peers of release 0.8.0. The default is the peer's own Node.js.
+   * The Node.js of all commands: its major version, and the path of its program on the host or in the program's `directory`. The default is the peer's own Node.js.
    */
   node: {
     schema: z
@@ -292,7 +291,7 @@ const APPLICATION_KEYS = {
       .describe('The major `version` of Node.js for all commands, and its `path` on the hosts or in the release.'),
     feature: { name: 'node', since: '0.8.0' }
   },
-  /** The `Host` header of the peer's own requests, like 'shop.example'. It needs peers of release 0.8.0. The default is '127.0.0.1'. */
+  /** The `Host` header of the peer's own requests, like 'shop.example'. The default is '127.0.0.1'. */
   healthHost: {
     schema: z
       .string(HOST_ADVICE)
@@ -301,14 +300,13 @@ const APPLICATION_KEYS = {
       .describe('The name in the Host header of health checks and smoke tests. The default is 127.0.0.1.'),
     feature: { name: 'health-host', since: '0.8.0' }
   },
-  /** The paths whose requests wait for news, like '/poll'. A `*` stands for one segment. It needs peers of release 0.9.0. */
+  /** The paths whose requests wait for news, like '/poll'. A `*` stands for one segment. */
   longPolls: {
     schema: longPollsSchema.optional().describe('The paths whose requests wait for news. `*` stands for one segment.'),
     feature: { name: 'long-polls', since: '0.9.0' }
   },
   /**
-   * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default. It needs peers
-   * of release 0.9.0.
+   * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default.
    */
   smokeTest: {
     schema: z.strictObject(smokeTestFields).optional(),
@@ -321,7 +319,7 @@ const APPLICATION_KEYS = {
   database: { schema: databaseSchema.optional(), feature: { name: DATABASE_FEATURE, since: '0.9.0' } },
   /**
    * Values that take precedence over `variables` and the secrets while this version is rehearsed, also for the old code. A service
-   * file has them as `rehearse.variables`. They need peers of release 0.10.0.
+   * file has them as `rehearse.variables`.
    */
   rehearsalVariables: { schema: variablesSchema.optional(), feature: { name: 'rehearsal-variables', since: '0.10.0' } }
 } as const satisfies Record<string, KeyDeclaration>
