@@ -12,12 +12,17 @@ import { checkStorable, findInexact, InexactValue } from './exact-values.ts'
  * have no field for it.
  */
 const EXACT = Symbol.for('upstart-peer.exact-values')
+/** The mark for classes whose results are checked too. Release 0.11.0 has packed classes that return instances, and they must keep serving. */
+const EXACT_RESULTS = Symbol.for('upstart-peer.exact-results')
 
 /** Marks a class. The value may be undefined if the author's module has no default export, which `pack` reports later. */
 export function exact<Class>(Class: Class): Class {
-  if (typeof Class === 'function') Reflect.defineProperty(Class, EXACT, { value: true })
+  if (typeof Class !== 'function') return Class
+  for (const mark of [EXACT, EXACT_RESULTS]) Reflect.defineProperty(Class, mark, { value: true })
   return Class
 }
+
+export const hasExactResults = (Class: unknown): boolean => typeof Class === 'function' && EXACT_RESULTS in Class
 
 export const isExact = (Class: unknown): boolean => typeof Class === 'function' && EXACT in Class
 

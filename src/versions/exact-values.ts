@@ -18,10 +18,23 @@ export const HALF_SURROGATE = 'a string with half of a surrogate pair'
 /** The peer logs this message as a warning when an object's process sends it. */
 export const CHANGED_VALUE = 'a value was changed when it was stored or sent'
 
+export const TOO_LARGE = 'a value that is too large, if each shared part counts as often as it occurs'
+
+/**
+ * An array that contains another one twice, forty levels deep, is small in memory, but has no end when it is encoded. The search
+ * therefore stops at a weight that no value within the limits on bytes and on objects reaches.
+ */
+const MAX_WEIGHT = 32 * 1024 * 1024
+const OBJECT_WEIGHT = 32
+let weightLeft = 0
+
 const part = (what: string): InexactPart => ({ what, path: [] })
 
 /** Returns the first part that would be altered or rejected, or undefined if the whole value is preserved exactly. */
-export const findInexact = (value: unknown): InexactPart | undefined => find(value, 0, false)
+export function findInexact(value: unknown): InexactPart | undefined {
+  weightLeft = MAX_WEIGHT
+  return find(value, 0, false)
+}
 
 /**
  * A faster variant of `findInexact` that the encoder runs on every value. It also detects -0. It skips the two slowest checks,
@@ -29,7 +42,19 @@ export const findInexact = (value: unknown): InexactPart | undefined => find(val
  */
 export const needsCare = (value: unknown): boolean => find(value, 0, true) !== undefined
 
+function weigh(value: unknown): number {
+  if (typeof value === 'string') return value.length + 1
+  if (typeof value !== 'object' || value === null) return 1
+  return OBJECT_WEIGHT + (ArrayBuffer.isView(value) ? value.byteLength : 0)
+}
+
+function hasRoomFor(value: unknown): boolean {
+  weightLeft -= weigh(value)
+  return weightLeft >= 0
+}
+
 function find(value: unknown, depth: number, isQuick: boolean): InexactPart | undefined {
+  if (!isQuick && !hasRoomFor(value)) return part(TOO_LARGE)
   if (typeof value === 'string') return value.isWellFormed() ? undefined : part(HALF_SURROGATE)
   if (typeof value === 'number') return isQuick && Object.is(value, -0) ? part('-0') : undefined
   if (typeof value === 'function' || typeof value === 'symbol') return part(`a ${typeof value}`)
@@ -77,6 +102,7 @@ function findInArray(items: unknown[], depth: number, isQuick: boolean): Inexact
 function findInObject(fields: object, depth: number, isQuick: boolean): InexactPart | undefined {
   for (const name in fields) {
     if (name === '__proto__') return part('a field named __proto__')
+    if (!isQuick && !hasRoomFor(name)) return part(TOO_LARGE)
     if (!name.isWellFormed()) return part(HALF_SURROGATE)
     const found = find((fields as Record<string, unknown>)[name], depth + 1, isQuick)
     if (found !== undefined) return within(name, found)
@@ -100,6 +126,7 @@ export const describeInexact = ({ what, path }: InexactPart): string =>
 
 const FIXES: ReadonlyMap<string, string> = new Map([
   [HALF_SURROGATE, 'split strings only between whole characters, or call toWellFormed()'],
+  [TOO_LARGE, 'split it into smaller values'],
   ['an instance of Promise', 'await it']
 ])
 

@@ -3,9 +3,10 @@
 import { crashIn } from '../earlier-releases.ts'
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
+import { HTTP_METHOD } from '../http-method.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
-import { isExact } from './exact-context.ts'
-import { checkStorable } from './exact-values.ts'
+import { hasExactResults, isExact } from './exact-context.ts'
+import { checkStorable, findInexact, InexactValue } from './exact-values.ts'
 import { hasFormMethods } from './form-methods.ts'
 import type { Link } from './link.ts'
 import { CallContext, type Operation, runInContext } from './nested-calls.ts'
@@ -49,7 +50,12 @@ export class Execution {
     const { kind, concurrent } = link.declared(method)
     const changes = kind === 'mutator' && concurrent !== true
     const frame = new CallContext(link, caller.operation, changes ? 'change' : 'look', holds, holds || caller.held)
-    const code = () => runInContext(frame, () => link.invoke(method, args))
+    const code = () =>
+      checkedResult(
+        link,
+        method,
+        runInContext(frame, () => link.invoke(method, args))
+      )
     const answer = changes ? this.#change(link, method, args, caller, code) : code()
     if (!(answer instanceof Promise)) return answer
     return answer.catch((error) => {
@@ -180,6 +186,16 @@ export class Execution {
       )
     }
   }
+}
+
+/** Fails a call whose result would not arrive as it is. That happens inside a mutator's savepoint, so its writes are taken back. */
+function checkedResult(link: Link, method: string, result: Promise<Value> | Value): Promise<Value> | Value {
+  if (method === HTTP_METHOD || !hasExactResults(link.instance?.constructor)) return result
+  const check = (value: Value): Promise<never> | Value => {
+    const found = findInexact(value)
+    return found === undefined ? value : Promise.reject(new InexactValue('ApplicationError', 'its result', found))
+  }
+  return result instanceof Promise ? result.then(check) : check(result)
 }
 
 /** An interceptor and the writes to apply for it if the call succeeds. */

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { signaturesIn } from '../../base/types/method-types.ts'
+import { signatureGraphsIn } from '../../base/types/type-graph.ts'
 import { typesFile } from '../../base/types/types-file.ts'
 import type { Signatures } from '../../peer/gateway/calls.ts'
 import type { LinkPlan } from '../../peer/process-protocol/host.ts'
@@ -123,7 +123,7 @@ export async function buildClasses(source: string, work: string, paths: readonly
       const text = entry === undefined ? undefined : await readFormerText(entry, paths, file)
       // Without its upgrade file, an earlier version is assumed to have the present types.
       const own = new TextDecoder().decode(modules.get(file))
-      signatures.set(version, signaturesIn(text ?? own, className))
+      signatures.set(version, signatureGraphsIn(text ?? own, className))
     }
     classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1, signatures })
   }

@@ -19,6 +19,7 @@ import type { ChainCall, OutwardCall } from '../../../src/versions/chain-interfa
 import { exact, exactTransformContext } from '../../../src/versions/exact-context.ts'
 import { checkStorable } from '../../../src/versions/exact-values.ts'
 import { simulationSpace } from '../../../src/versions/state-store.ts'
+import { encodeArguments } from '../../base/encoding/call.ts'
 import { makeTemporaryDirectory, type TemporaryDirectory } from '../../base/files/temporary-directories.ts'
 import { upgradeDirectories } from '../../base/files/upgrade-directories.ts'
 import { formNumberOf } from '../../library/forms/form.ts'
@@ -188,7 +189,7 @@ const passed = (value: Value, method?: string): Value => encoded(value, method).
 
 /** Copies the arguments and the result of a call, as the peers do. */
 async function answerCopy(object: GroupObject, className: string, call: ChainCall, observersOnly = false) {
-  const copy = { ...call, args: passed(call.args) as Value[] }
+  const copy = { ...call, args: encodeArguments({ ...call, class: className }).value as Value[] }
   return passed(await object.answer(className, copy, observersOnly), call.method)
 }
 

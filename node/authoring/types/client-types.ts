@@ -4,20 +4,13 @@
  * a number.
  */
 import type { Node } from '@babel/types'
-import { UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
-import { type Extension, type Scope, TypeReader } from '../../base/types/method-types.ts'
-import { type Found, SourceModule } from '../../base/types/source-module.ts'
+import type { ValueType } from '../../../src/spec/invisibility/value-types.ts'
+import type { TypeReader } from '../../base/types/method-types.ts'
+import { SourceModule } from '../../base/types/source-module.ts'
+import { nameOfMember } from '../../base/types/syntax-tree.ts'
+import { FUNCTION, TypeGraph } from '../../base/types/type-graph.ts'
+import { HIDDEN_BIGINT, partsOf } from '../../base/types/type-parts.ts'
 import type { ClientMethod, ClientPlan } from './client-plan.ts'
-import { childrenOf, referenced } from './declarations.ts'
-
-/** A type that could not be read completely, with whatever is known about it. */
-interface Opaque {
-  readonly kind: 'unknown'
-  /** For a recursive reference, the key of the definition that it refers to. */
-  readonly definition?: string
-  /** The kinds of values that the type's source text mentions, in the format that `#partsOf` returns. */
-  readonly mentions?: readonly string[]
-}
 
 export interface Parameter {
   name: string
@@ -47,42 +40,23 @@ const UNSENDABLE: ReadonlySet<string> = new Set(
     /\s+/
   )
 )
-const FUNCTION = 'a function'
-const HIDDEN_BIGINT = 'a hidden bigint'
-const PARTS_OF_NODES: Readonly<Record<string, string>> = {
-  TSFunctionType: FUNCTION,
-  TSConstructorType: FUNCTION,
-  TSMethodSignature: FUNCTION,
-  TSCallSignatureDeclaration: FUNCTION,
-  TSSymbolKeyword: 'Symbol',
-  TSBigIntKeyword: HIDDEN_BIGINT,
-  BigIntLiteral: HIDDEN_BIGINT
-}
 /** The class's interface is given this name before parsing, because its real name may be a keyword or may shadow a built-in type. */
 const METHODS = '$$Methods'
 
-/** Limits the expansion of a generic type whose arguments grow at each level of recursion. */
-const MAX_DEFINITIONS = 10_000
-
-/**
- * The parsed signatures of one class. It extends TypeReader with support for recursive and complex types, and reads each named
- * type only once for each list of type arguments.
- */
-export class ClientTypes implements Extension {
+/** The parsed signatures of one class. */
+export class ClientTypes {
   readonly module: SourceModule
   readonly methods: readonly TypedMethod[]
   /** The declarations of the types that the methods refer to. */
   readonly declarations: readonly Node[]
-  /** The named types that have been read, by name and type arguments. While a type is being read, its entry is a reference to itself. */
-  readonly #definitions = new Map<string, ValueType>()
-  /** A number for each type argument, used to build the keys of `#definitions`. */
-  readonly #numbers = new Map<ValueType, number>()
+  readonly #graph: TypeGraph
 
   constructor({ className, methods, types = '' }: ClientPlan) {
     this.module = SourceModule.open(
       'types.d.ts',
       types.replace(`interface ${className} {`, () => `interface ${METHODS} {`)
     )
+    this.#graph = new TypeGraph(this.module)
     const own = this.module.declarations.find((one) => one.type === 'TSInterfaceDeclaration' && one.id.name === METHODS)
     this.declarations = this.module.declarations.filter((one) => one !== own)
     const members = own?.type === 'TSInterfaceDeclaration' ? own.body.body : []
@@ -100,12 +74,6 @@ export class ClientTypes implements Extension {
     return { methods, leftOut: omitted.map((one) => ({ method: one.name, why: whyNot(one)! })) }
   }
 
-  /** Resolves a recursive reference. Any other type is returned unchanged. */
-  resolve(type: ValueType): ValueType {
-    const { definition } = type as Opaque
-    return definition === undefined ? type : this.#definitions.get(definition)!
-  }
-
   #typed(method: ClientMethod, member: Node | undefined): TypedMethod {
     if (member === undefined)
       return { ...method, signature: undefined, needsCbor: false, obstacle: undefined, hidesBigint: false }
@@ -114,11 +82,11 @@ export class ClientTypes implements Extension {
       returnType?: Node | null
       typeParameters?: Node | null
     }
-    const reader = new TypeReader(this.module, new Map(), 0, this).within(typeParameters)
+    const reader = this.#graph.reader.within(typeParameters)
     const parameters = params.map((one) => readParameter(one, reader)).filter(({ name }) => name !== 'this')
     const result = returnType?.type === 'TSTypeAnnotation' ? returnType.typeAnnotation : undefined
     const [sent, returned] = [parameters.map(({ type }) => type), [reader.type(result)]].map((some) =>
-      this.#partsOf(some)
+      some.flatMap((type) => [...partsOf(type)])
     )
     const unsendable = (parts: string[]) => parts.find((part) => part === FUNCTION || UNSENDABLE.has(part))
     const inArguments = unsendable(sent!)
@@ -132,69 +100,6 @@ export class ClientTypes implements Extension {
       hidesBigint: sent!.includes(HIDDEN_BIGINT)
     }
   }
-
-  /**
-   * Lists the kinds of all types that are nested in the given types. The list includes the kinds that are mentioned in the
-   * source text of opaque types.
-   */
-  #partsOf(types: readonly ValueType[]): string[] {
-    const all = new Set(types)
-    for (const type of all) for (const inner of [this.resolve(type), ...typesWithin(type)]) all.add(inner)
-    return [...all].flatMap((type) => [type.kind, ...((type as Opaque).mentions ?? [])])
-  }
-
-  named(name: string, args: readonly ValueType[], read: () => ValueType): ValueType {
-    for (const one of args) if (!this.#numbers.has(one)) this.#numbers.set(one, this.#numbers.size)
-    const key = [name, ...args.map((one) => this.#numbers.get(one))].join()
-    const known = this.#definitions.get(key)
-    if (known !== undefined) return known
-    if (this.#definitions.size >= MAX_DEFINITIONS) return UNKNOWN
-    this.#definitions.set(key, { kind: 'unknown', definition: key } as Opaque)
-    const type = read()
-    const { node } = this.module.find(name) as Found
-    const mentions = () => [...this.#mentionedBy(node, new Map()), ...this.#hiddenPartsOf(args)]
-    this.#definitions.set(key, type === UNKNOWN ? ({ kind: 'unknown', mentions: mentions() } as Opaque) : type)
-    return this.#definitions.get(key)!
-  }
-
-  #hiddenPartsOf(types: readonly ValueType[]): string[] {
-    return this.#partsOf(types).map((part) => (part === 'bigint' ? HIDDEN_BIGINT : part))
-  }
-
-  other(node: Node, reader: TypeReader, scope: Scope): ValueType {
-    if (node.type === 'TSTypeOperator' && node.operator === 'keyof') return UNKNOWN_NAME
-    if (node.type === 'TSMappedType') return { kind: 'object', fields: [], others: reader.type(node.typeAnnotation) }
-    const selected =
-      node.type === 'TSIndexedAccessType'
-        ? select(reader.type(node.objectType), reader.type(node.indexType))
-        : undefined
-    return selected ?? ({ kind: 'unknown', mentions: this.#mentionedBy(node, scope) } as Opaque)
-  }
-
-  #mentionedBy(start: Node, scope: Scope): string[] {
-    const mentions: string[] = []
-    const nodes = new Set([start])
-    for (const node of nodes) {
-      const name = referenced(node)?.[0].name ?? ''
-      const argument = scope.get(name)
-      const found = this.module.find(name)
-      if (argument !== undefined) mentions.push(...this.#hiddenPartsOf([argument]))
-      else if (typeof found === 'object' && 'node' in found) nodes.add(found.node)
-      else mentions.push(PARTS_OF_NODES[node.type] ?? PARTS_OF_NAMES[name] ?? name)
-      // The type argument in Uint8Array<ArrayBuffer> does not describe a part of the value.
-      if (PARTS_OF_NAMES[name] === undefined) for (const child of childrenOf(node)) nodes.add(child)
-    }
-    return mentions
-  }
-}
-
-const PARTS_OF_NAMES: Readonly<Record<string, string>> = { Date: 'date', Uint8Array: 'bytes', Buffer: 'bytes' }
-const UNKNOWN_NAME: ValueType = { kind: 'union', of: [{ kind: 'string' }, { kind: 'number' }] }
-
-/** In an interface, a method with the name "new" looks like a constructor. */
-function nameOfMember(member: Node): string | undefined {
-  if (member.type === 'TSConstructSignatureDeclaration') return 'new'
-  return member.type === 'TSMethodSignature' && member.key.type === 'Identifier' ? member.key.name : undefined
 }
 
 function readParameter(node: Node, reader: TypeReader): Parameter {
@@ -208,22 +113,4 @@ function readParameter(node: Node, reader: TypeReader): Parameter {
     annotation,
     type: reader.type(annotation)
   }
-}
-
-function typesWithin(type: ValueType): readonly ValueType[] {
-  if (type.kind === 'list') return [type.of]
-  if (type.kind === 'union') return type.of
-  if (type.kind === 'tuple') return type.items.map((item) => item.type)
-  return type.kind === 'object' ? [...type.fields.map((field) => field.type), type.others ?? UNKNOWN] : []
-}
-
-/** Evaluates an indexed access type such as `Order['id']` or `Lines[number]`. */
-function select(whole: ValueType, index: ValueType): ValueType | undefined {
-  if (index.kind === 'number' && (whole.kind === 'list' || whole.kind === 'tuple'))
-    return { kind: 'union', of: typesWithin(whole) }
-  if (whole.kind !== 'object' || index.kind !== 'literal') return undefined
-  const field = whole.fields.find(({ name }) => name === String(index.value))
-  return field?.isOptional === true
-    ? { kind: 'union', of: [field.type, { kind: 'void' }] }
-    : (field?.type ?? whole.others)
 }

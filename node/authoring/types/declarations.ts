@@ -4,6 +4,7 @@
  */
 import type { ClassMethod, Expression, Node, TSDeclareMethod, TSMethodSignature } from '@babel/types'
 import { type Found, isClass, type Missing, SourceModule } from '../../base/types/source-module.ts'
+import { childrenOf, referenced } from '../../base/types/syntax-tree.ts'
 
 export interface DeclaredTypes {
   /** The TypeScript source of the declarations. */
@@ -298,35 +299,12 @@ function findMethod(found: Found | Missing, method: string): { module: SourceMod
   return base?.type === 'Identifier' ? findMethod(module.find(base.name), method) : undefined
 }
 
-type Name = Extract<Node, { type: 'Identifier' }>
-
-/** Returns the first identifier of a type reference, and whether it is the whole name. For `Seats.Seat` the result is `Seats` and false. */
-export function referenced(node: Node): [root: Name, isWhole: boolean] | undefined {
-  const name =
-    node.type === 'TSTypeReference'
-      ? node.typeName
-      : node.type === 'TSInterfaceHeritage' || node.type === 'TSClassImplements'
-        ? node.expression
-        : undefined
-  if (name === undefined) return undefined
-  let root: Node = name as Node
-  while (root.type === 'TSQualifiedName') root = root.left
-  return root.type === 'Identifier' ? [root, root === name] : undefined
-}
-
 function parametersIn(parameters: Node | null | undefined): string[] {
   if (parameters?.type !== 'TSTypeParameterDeclaration') return []
   return parameters.params.map(({ name }) => textOfName(name))
 }
 
 const textOfName = (name: string | { name: string }): string => (typeof name === 'string' ? name : name.name)
-
-export function childrenOf(node: Node): Node[] {
-  return Object.entries(node).flatMap(([key, value]) => {
-    if (/Comments$/.test(key) || typeof value !== 'object' || value === null) return []
-    return (Array.isArray(value) ? value : [value]).filter((one): one is Node => typeof one?.type === 'string')
-  })
-}
 
 /** Returns the type of a literal constant, or undefined if its value is computed. */
 function literalType(node: Expression): string | undefined {

@@ -78,7 +78,7 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
   const qualified = (word: string) => (BUILT_IN.includes(word) ? `builtins.${word}` : word)
   const writers: Writers = {
     hints: new PythonTypes(types.module, moduleNames),
-    shapes: new PythonShapes(types),
+    shapes: new PythonShapes(),
     inClass: (hint) => (isHidden ? hint.replaceAll(/'(?:\\.|[^'\\])*'|\w+/g, qualified) : hint)
   }
   const texts = methods.map((one) => methodText(named.get(one.name)!, one, writers))

@@ -3,8 +3,8 @@
  * and one None, so the client needs the shapes to choose between number and bigint, and between null and undefined. The
  * client's `_typed` function reads them.
  */
-import type { Field, ValueType } from '../../../src/spec/invisibility/value-types.ts'
-import type { ClientTypes, Parameter } from './client-types.ts'
+import { type Field, resolveType, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
+import type { Parameter } from './client-types.ts'
 import { pythonString } from './python-types.ts'
 
 const UNDEFINED: ValueType = { kind: 'void' }
@@ -17,14 +17,9 @@ const rankOf = (shape: string): number => Number(shape === "'bigint'" || shape =
 
 /** Collects the entries of the client's `_SHAPES` table: one for each method, and one for each object type or recursive type. */
 export class PythonShapes {
-  readonly #types: ClientTypes
   /** Object types and recursive types are written only once, and are referred to by these numbers. */
   readonly #numbers = new Map<ValueType, number>()
   readonly #lines: string[] = []
-
-  constructor(types: ClientTypes) {
-    this.#types = types
-  }
 
   get text(): string {
     return `_SHAPES: dict[Any, Any] = {\n${this.#lines.join('')}}\n`
@@ -51,7 +46,7 @@ export class PythonShapes {
   }
 
   #shape(given: ValueType): string {
-    const type = this.#types.resolve(given)
+    const type = resolveType(given)
     if (type === given && type.kind !== 'object') return this.#inline(type)
     if (!this.#numbers.has(type)) {
       const number = this.#numbers.size
@@ -65,6 +60,7 @@ export class PythonShapes {
   #inline(type: ValueType): string {
     switch (type.kind) {
       case 'unknown':
+      case 'reference':
         return "'any'"
       case 'void':
         return "'undefined'"

@@ -1,5 +1,6 @@
 /** Generates a TypeScript module that calls a class through a peer's gateway (SPEC U21). */
 import type { Node } from '@babel/types'
+import { childrenOf, referenced } from '../../base/types/syntax-tree.ts'
 import {
   type ClientPlan,
   type GeneratedClient,
@@ -9,7 +10,7 @@ import {
   withUnexecutedErrors
 } from './client-plan.ts'
 import { ClientTypes, type Parameter, type TypedMethod } from './client-types.ts'
-import { childrenOf, orUndefined, referenced } from './declarations.ts'
+import { orUndefined } from './declarations.ts'
 import { TYPESCRIPT_RUNTIME } from './typescript-runtime.ts'
 
 /** The types that the module itself declares or uses, and the words that cannot name an interface. */

@@ -7,7 +7,7 @@ import { MAX_VERSION, nameSchema } from '../../../src/names.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { isPosition } from '../../../src/versions/call-order.ts'
-import { findInexact, HALF_SURROGATE, InexactValue, needsCare } from '../../../src/versions/exact-values.ts'
+import { findInexact, InexactValue, TOO_LARGE } from '../../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
 
 /** Which peers may serve a call. Without a target, the call stays with its data (SPEC N29). */
@@ -108,18 +108,13 @@ export function encodeArguments(
         `arguments of ${nameOf(call)}: ${size} bytes; at most ${MAX_PAYLOAD_BYTES} can be sent in one call`
       )
   }
-  // Class instances are accepted, because programs written for earlier releases pass them and rely on their fields being sent.
-  // The only values rejected here are strings with a lone surrogate, which encoding would corrupt.
-  const isSpecial = needsCare(call.args)
-  const found = isSpecial ? findInexact(call.args) : undefined
-  if (found?.what === HALF_SURROGATE)
-    throw new CallError(
-      'ApplicationError',
-      new InexactValue('Malformed', `arguments of ${nameOf(call)}`, found).message,
-      { executed: 'no' }
-    )
+  const found = findInexact(call.args)
+  if (found !== undefined) {
+    const { message } = new InexactValue('Malformed', `arguments of ${nameOf(call)}`, found)
+    throw new CallError(found.what === TOO_LARGE ? 'PayloadTooLarge' : 'ApplicationError', message, { executed: 'no' })
+  }
   try {
-    return Encoded.of(call.args, isSpecial)
+    return Encoded.of(call.args)
   } catch (error) {
     const { message } = error as Error
     throw new CallError('ApplicationError', `arguments of ${nameOf(call)}: ${message}`, {

@@ -19,9 +19,9 @@ export class Encoded {
   }
 
   /** Encodes a value like `encodeValueToScratch`. @throws Refusal `Malformed` if it is not a plain value */
-  static of(value: unknown, isSpecial?: boolean): Encoded {
+  static of(value: unknown): Encoded {
     // `Buffer.from` uses Node's shared pool for small values. A separate allocation would cost more than the encoding.
-    return new Encoded(Buffer.from(encodeValueToScratch(value, undefined, isSpecial)))
+    return new Encoded(Buffer.from(encodeValueToScratch(value)))
   }
 
   /** Validates received bytes without decoding or copying them. @throws Refusal `Malformed` */

@@ -70,10 +70,10 @@ function reportChange(value: unknown, key: string | undefined): boolean {
 /**
  * Encodes a value into a shared buffer that the next call overwrites.
  * @param key the key under which the value is stored, for log messages
- * @param isSpecial the result of `needsCare`, if the caller has it already
  * @throws Refusal Malformed for functions, Maps, cycles and other values that cannot be encoded
  */
-export function encodeValueToScratch(value: unknown, key?: string, isSpecial = needsCare(value)): Uint8Array {
+export function encodeValueToScratch(value: unknown, key?: string): Uint8Array {
+  const isSpecial = needsCare(value)
   // Encode first, so that a value that is rejected is not also reported as altered.
   const bytes = encodeToScratch(value)
   encoded += 1

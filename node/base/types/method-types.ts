@@ -1,10 +1,17 @@
 /**
- * Reads the signatures of methods from the declarations in a bundle (SPEC U20). The check generates calls from them, and a gateway
- * decodes JSON by them.
+ * Reads the signatures of methods from the declarations in a bundle (SPEC U20). The check generates calls from them, so they are
+ * unfolded into finite trees here. `type-graph.ts` reads them without a limit on their depth.
  */
 import type { Node, TSTypeElement } from '@babel/types'
-import { type Field, type Signature, UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
+import {
+  type Field,
+  resolveType,
+  type Signature,
+  UNKNOWN,
+  type ValueType
+} from '../../../src/spec/invisibility/value-types.ts'
 import { SourceModule } from './source-module.ts'
+import { nameOfMember } from './syntax-tree.ts'
 
 const PLAIN: Readonly<Record<string, ValueType>> = {
   TSStringKeyword: { kind: 'string' },
@@ -16,56 +23,110 @@ const PLAIN: Readonly<Record<string, ValueType>> = {
   TSNullKeyword: { kind: 'literal', value: null },
   TSUndefinedKeyword: { kind: 'literal', value: undefined }
 }
-/** References that are nested deeper than this become `unknown`, which also cuts off recursive types. */
+/** In a tree, named types that are nested deeper than this become `unknown`, which also cuts off recursive types. */
 const MAX_DEPTH = 5
-/**
- * The depth limit that applies when the reader has an `Extension`. The limit is reached only by a generic type whose arguments
- * grow at each level.
- */
-const MAX_EXTENDED_DEPTH = 32
+/** A method whose types would unfold more named types than this gets a lower depth. */
+const MAX_UNFOLDED = 2_000
 
 const DATA_MEMBERS: ReadonlySet<string> = new Set(['TSPropertySignature', 'TSIndexSignature'])
 
 /** The argument of each type parameter, by name. */
 export type Scope = ReadonlyMap<string, ValueType>
 
-/** Hooks that let the client generators read types that the check treats as `unknown`. */
+/** Decides how named types are read, and what becomes of the types that the reader cannot express. */
 export interface Extension {
-  /** Reads a type that the reader cannot express. */
+  /** Whether an object type with methods, or a tuple with a rest, counts as a type that the reader cannot express. */
+  readonly readsOnlyData: boolean
   other(node: Node, reader: TypeReader, scope: Scope): ValueType
   /** Reads a declared type by calling `read`, unless that would recurse. */
   named(name: string, args: readonly ValueType[], read: () => ValueType): ValueType
 }
 
+/** Unfolds named types into a tree. */
+class Unfolding implements Extension {
+  readonly readsOnlyData = false
+  count = 0
+  #levelsLeft: number
+
+  constructor(depth: number) {
+    this.#levelsLeft = depth
+  }
+
+  other(): ValueType {
+    return UNKNOWN
+  }
+
+  named(_name: string, _args: readonly ValueType[], read: () => ValueType): ValueType {
+    if (this.#levelsLeft === 0 || ++this.count > MAX_UNFOLDED) return UNKNOWN
+    this.#levelsLeft -= 1
+    const type = read()
+    this.#levelsLeft += 1
+    return type
+  }
+}
+
 /** Returns the signature of each method, by name. @param text the declarations of a class, as `pack` wrote them */
 export function signaturesIn(text: string, className: string): Record<string, Signature> {
   const module = SourceModule.open(`${className}.d.ts`, text)
+  return readSignatures(module, className, (read) => {
+    for (let depth = MAX_DEPTH; ; depth--) {
+      const unfolding = new Unfolding(depth)
+      const signature = read(new TypeReader(module, new Map(), unfolding))
+      if (unfolding.count <= MAX_UNFOLDED) return signature
+    }
+  })
+}
+
+/** @param withReader supplies the reader for one method */
+export function readSignatures(
+  module: SourceModule,
+  className: string,
+  withReader: (read: (reader: TypeReader) => Signature) => Signature
+): Record<string, Signature> {
   const found = module.findExport(className)
   if (typeof found === 'string' || 'package' in found || found.node.type !== 'TSInterfaceDeclaration') return {}
-  const reader = new TypeReader(module, new Map(), 0)
   return Object.fromEntries(
     found.node.body.body.flatMap((one) => {
-      if (one.type !== 'TSMethodSignature' || one.key.type !== 'Identifier') return []
-      const { params, returnType } = one as unknown as { params: Node[]; returnType?: Node | null }
-      const parameters = params.flatMap((parameter) => reader.parameter(parameter))
-      const last = params.at(-1)
-      const rest = last === undefined ? undefined : reader.rest(last)
-      return [[one.key.name, { parameters, result: reader.type(returnType), ...(rest && { rest }) }]]
+      const name = nameOfMember(one)
+      return name === undefined ? [] : [[name, withReader((reader) => readSignature(one, reader))]]
     })
   )
+}
+
+function readSignature(method: Node, reader: TypeReader): Signature {
+  const { params, returnType } = method as unknown as { params: Node[]; returnType?: Node | null }
+  const parameters = params.flatMap((parameter) => reader.parameter(parameter))
+  const last = params.at(-1)
+  const rest = last === undefined ? undefined : reader.rest(last)
+  return { parameters, result: reader.type(returnType), ...(rest && { rest }) }
+}
+
+/** Computes a type from others. If one of them is still being read, the result is a reference that is computed at its first use. */
+export function derive(
+  operands: readonly ValueType[],
+  compute: (operands: readonly ValueType[]) => ValueType
+): ValueType {
+  if (operands.every(({ kind }) => kind !== 'reference')) return compute(operands)
+  let known: ValueType | undefined
+  const resolve = (): ValueType => {
+    if (known !== undefined) return known
+    // An invalid declaration may need its own result.
+    known = UNKNOWN
+    known = compute(operands.map(resolveType))
+    return known
+  }
+  return { kind: 'reference', resolve }
 }
 
 export class TypeReader {
   readonly #module: SourceModule
   readonly #scope: Scope
-  readonly #depth: number
-  readonly #extension: Extension | undefined
+  readonly #extension: Extension
 
-  constructor(module: SourceModule, scope: Scope, depth: number, extension?: Extension) {
+  constructor(module: SourceModule, scope: Scope, extension: Extension) {
     this.#extension = extension
     this.#module = module
     this.#scope = scope
-    this.#depth = depth
   }
 
   /** Reads a parameter. A rest parameter is represented as two optional parameters. */
@@ -92,7 +153,7 @@ export class TypeReader {
    */
   within(parameters: Node | null | undefined, args: readonly ValueType[] = []): TypeReader {
     const scope = new Map<string, ValueType>()
-    const inner = new TypeReader(this.#module, scope, this.#depth + 1, this.#extension)
+    const inner = new TypeReader(this.#module, scope, this.#extension)
     const declared = parameters?.type === 'TSTypeParameterDeclaration' ? parameters.params : []
     for (const [at, { name, default: preset, constraint }] of declared.entries())
       scope.set((name as { name?: string }).name ?? String(name), args[at] ?? inner.type(preset ?? constraint))
@@ -101,7 +162,22 @@ export class TypeReader {
 
   type(node: Node | null | undefined): ValueType {
     const type = this.#read(node)
-    return type === UNKNOWN && node != null ? (this.#extension?.other(node, this, this.#scope) ?? type) : type
+    return type === UNKNOWN && node != null ? this.#other(node) : type
+  }
+
+  #other(node: Node): ValueType {
+    return this.#extension.other(node, this, this.#scope)
+  }
+
+  #derive(
+    node: Node,
+    operands: readonly ValueType[],
+    compute: (operands: readonly ValueType[]) => ValueType
+  ): ValueType {
+    return derive(operands, (resolved) => {
+      const type = compute(resolved)
+      return type === UNKNOWN ? this.#other(node) : type
+    })
   }
 
   #read(node: Node | null | undefined): ValueType {
@@ -120,13 +196,17 @@ export class TypeReader {
       case 'TSUnionType':
         return { kind: 'union', of: node.types.map((one) => this.type(one)) }
       case 'TSIntersectionType':
-        return merged(node.types.map((one) => this.type(one)))
+        return this.#derive(
+          node,
+          node.types.map((one) => this.type(one)),
+          merged
+        )
       case 'TSLiteralType':
         return readLiteral(node.literal)
       case 'TSTypeLiteral':
         return this.#object(node.members)
       case 'TSTypeReference':
-        return this.#named(node.typeName, node.typeArguments)
+        return this.#named(node, node.typeName, node.typeArguments)
       default:
         return PLAIN[node!.type] ?? UNKNOWN
     }
@@ -134,7 +214,7 @@ export class TypeReader {
 
   #tuple(elements: readonly Node[]): ValueType {
     if (elements.some(({ type }) => type === 'TSRestType'))
-      return this.#extension === undefined ? { kind: 'list', of: UNKNOWN } : UNKNOWN
+      return this.#extension.readsOnlyData ? UNKNOWN : { kind: 'list', of: UNKNOWN }
     const items = elements.map((one): Field => {
       if (one.type === 'TSNamedTupleMember')
         return { name: one.label.name, type: this.type(one.elementType), isOptional: one.optional }
@@ -145,7 +225,7 @@ export class TypeReader {
   }
 
   #object(members: readonly TSTypeElement[]): ValueType {
-    if (this.#extension !== undefined && members.some(({ type }) => !DATA_MEMBERS.has(type))) return UNKNOWN
+    if (this.#extension.readsOnlyData && members.some(({ type }) => !DATA_MEMBERS.has(type))) return UNKNOWN
     const fields = members.flatMap((one): Field[] => {
       if (one.type !== 'TSPropertySignature' || one.computed === true) return []
       const name = one.key.type === 'Identifier' ? one.key.name : String((one.key as { value?: unknown }).value)
@@ -155,22 +235,22 @@ export class TypeReader {
     return { kind: 'object', fields, ...(index && { others: this.type(index.typeAnnotation) }) }
   }
 
-  #named(name: Node, given: Node | null | undefined): ValueType {
-    const maxDepth = this.#extension === undefined ? MAX_DEPTH : MAX_EXTENDED_DEPTH
-    if (name.type !== 'Identifier' || this.#depth >= maxDepth) return UNKNOWN
+  #named(whole: Node, name: Node, given: Node | null | undefined): ValueType {
+    if (name.type !== 'Identifier') return UNKNOWN
     const args = ((given as { params?: Node[] } | null | undefined)?.params ?? []).map((one) => this.type(one))
     const found = this.#scope.has(name.name) ? 'unknown' : this.#module.find(name.name)
-    if (found === 'unknown') return this.#scope.get(name.name) ?? builtIn(name.name, args)
+    if (found === 'unknown')
+      return this.#scope.get(name.name) ?? this.#derive(whole, args, (all) => builtIn(name.name, all))
     if ('package' in found) return UNKNOWN
     const { node } = found
     if (node.type !== 'TSTypeAliasDeclaration' && node.type !== 'TSInterfaceDeclaration') return UNKNOWN
     const read = (): ValueType => {
       const inner = this.within(node.typeParameters, args)
       if (node.type === 'TSTypeAliasDeclaration') return inner.type(node.typeAnnotation)
-      const bases = (node.extends ?? []).map((one) => inner.#named(one.expression, one.typeArguments))
-      return merged([...bases, inner.#object(node.body.body)])
+      const bases = (node.extends ?? []).map((one) => inner.#named(one, one.expression, one.typeArguments))
+      return inner.#derive(node, [...bases, inner.#object(node.body.body)], merged)
     }
-    return this.#extension?.named(name.name, args, read) ?? read()
+    return this.#extension.named(name.name, args, read)
   }
 }
 
@@ -190,7 +270,8 @@ function merged(types: readonly ValueType[]): ValueType {
   if (primitive !== undefined) return primitive
   if (!types.every((one) => one.kind === 'object')) return UNKNOWN
   const fields = new Map(types.flatMap((one) => one.fields).map((field) => [field.name, field]))
-  return Object.assign({}, ...types, { fields: [...fields.values()] })
+  const others = types.findLast((one) => one.others !== undefined)?.others
+  return { kind: 'object', fields: [...fields.values()], ...(others && { others }) }
 }
 
 const namesIn = (type: ValueType): string[] | undefined => {
@@ -209,9 +290,10 @@ function builtIn(name: string, [first = UNKNOWN, second = UNKNOWN]: readonly Val
     return fields === undefined ? { kind: 'object', fields: [], others: second } : { kind: 'object', fields }
   }
   if (first.kind !== 'object') return UNKNOWN
+  const { name: _, ...unnamed } = first
   if (name === 'Partial' || name === 'Required')
-    return { ...first, fields: first.fields.map((one) => ({ ...one, isOptional: name === 'Partial' })) }
+    return { ...unnamed, fields: first.fields.map((one) => ({ ...one, isOptional: name === 'Partial' })) }
   const keys = name === 'Pick' || name === 'Omit' ? namesIn(second) : undefined
   if (keys === undefined) return UNKNOWN
-  return { ...first, fields: first.fields.filter((one) => keys.includes(one.name) === (name === 'Pick')) }
+  return { ...unnamed, fields: first.fields.filter((one) => keys.includes(one.name) === (name === 'Pick')) }
 }

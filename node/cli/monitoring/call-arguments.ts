@@ -2,6 +2,7 @@
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import {
+  alternativesOf,
   type Field,
   misfitOf,
   type Signature,
@@ -9,7 +10,7 @@ import {
   type ValueType
 } from '../../../src/spec/invisibility/value-types.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
-import { revive } from '../../base/types/json-notation.ts'
+import { readNotation, reviveArguments } from '../../base/types/json-notation.ts'
 import { fromJson } from '../../library/program/json-values.ts'
 
 /** Matches commit hashes such as 25921e05, which JSON would parse as a number. A plain exponent such as 1e3 does not match. */
@@ -56,21 +57,21 @@ export interface CallArguments {
 /** An implementation may leave out a parameter that it does not use, and scripts still pass it. */
 const UNDECLARED: Field = { name: 'argument', type: UNKNOWN, isOptional: true }
 
-const alternativesOf = (type: ValueType): readonly ValueType[] =>
-  type.kind === 'union' ? type.of.flatMap(alternativesOf) : [type]
-
 /** Reads a word as JSON if the parameter accepts the result, and otherwise as a string. @throws Refusal if it accepts neither */
-function readArgument(word: string, { name, type }: Field, { title }: DeclaredMethod): Value {
+function readArgument(word: string, field: Field, { title }: DeclaredMethod): Value {
+  const { name, type } = field
   const kinds = alternativesOf(type).map(({ kind }) => kind)
   const isText = kinds.includes('string')
   if (kinds.includes('unknown') || (isText && kinds.includes('number') && LIKE_A_HASH.test(word)))
-    return argumentOf(word)
+    return reviveArguments([argumentOf(word)], { parameters: [field], result: UNKNOWN })[0]
   const parsed = !isText && LIKE_A_HASH.test(word) ? Number(word) : attempt(() => argumentOf(word))
-  const readings = [...(parsed instanceof Refusal ? [] : [parsed]), word].map((one) => revive(one, type))
-  const fitting = readings.findIndex((one) => misfitOf(one, type) === undefined)
-  if (fitting >= 0) return readings[fitting]
+  const readings = [...(parsed instanceof Refusal ? [] : [parsed]), word].map((one) => readNotation(one, type))
+  const fitting = readings.find(({ fits }) => fits)
+  if (fitting !== undefined) return fitting.value
   if (parsed instanceof Refusal) throw parsed
-  throw new Refusal('Usage', `${title} was not called, because ${misfitOf(readings[0], type, name)!.text}`, {
+  const { value, fault } = readings[0]!
+  const problem = misfitOf(value, type, name)?.text ?? `${name} ${fault?.problem}`
+  throw new Refusal('Usage', `${title} was not called, because ${problem}`, {
     fix: `pass ${describeType(type)} instead of ${word === '' ? 'an empty string' : word}`
   })
 }
@@ -84,9 +85,11 @@ const DESCRIPTIONS: Readonly<Partial<Record<ValueType['kind'], string>>> = {
   tuple: 'a JSON array'
 }
 
-function describeType(type: ValueType): string {
+const describeType = (type: ValueType): string =>
+  [...new Set(alternativesOf(type).map(describeAlternative))].join(' or ')
+
+function describeAlternative(type: ValueType): string {
   if (type.kind === 'literal') return String(type.value ?? null)
-  if (type.kind === 'union') return [...new Set(type.of.map(describeType))].join(' or ')
   if (type.kind !== 'object') return DESCRIPTIONS[type.kind] ?? `a ${type.kind}`
   const required = type.fields.filter(({ isOptional }) => !isOptional).map(({ name }) => name)
   return required.length === 0 ? 'a JSON object' : `a JSON object with ${required.join(', ')}`

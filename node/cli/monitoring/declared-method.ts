@@ -2,7 +2,7 @@
 
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
-import { signaturesIn } from '../../base/types/method-types.ts'
+import { signatureGraphsIn } from '../../base/types/type-graph.ts'
 import { typesFile } from '../../base/types/types-file.ts'
 import { readBundledFile } from '../../peer/bundles/remote-upgrade.ts'
 import type { Status } from '../../peer/status/report/status.ts'
@@ -29,7 +29,7 @@ export async function findDeclaredMethod(
   const restored = decodeVersion(upgrade).repeats ?? version
   if (restored < version) return await findDeclaredMethod(source, { log }, { ...called, version: restored })
   const types = await readBundledFile(remote, typesFile(className))
-  const signatures = types === undefined ? {} : signaturesIn(types, className)
+  const signatures = types === undefined ? {} : signatureGraphsIn(types, className)
   if (!Object.hasOwn(signatures, method)) return undefined
   const isObserver = upgrade.interface.methods[method]!.kind === 'observer'
   return { ...signatures[method]!, title: `${className}.${method}`, isObserver }

@@ -12,6 +12,8 @@ import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import type { PendingSubmissions } from './pending-submissions.ts'
 
+const ENTRY_NAME = 'entry.json'
+
 export interface InjectingPeer {
   readonly injection: PendingSubmissions
   injectRoot(bytes: Uint8Array): Promise<string>
@@ -26,8 +28,10 @@ export async function injectFile(peer: InjectingPeer, chunks: AsyncIterator<Uint
     yield first.value
     for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value
   })()
-  // Statements and roots are JSON. An upgrade file is a tar archive, which starts with a file name.
-  if (first.value[0] !== '{'.charCodeAt(0)) return await injectUpgrade(peer, all)
+  // An upgrade file is a tar archive, which starts with a file name. The reader of archives would skip zeros without end.
+  if (first.value[0] === ENTRY_NAME.charCodeAt(0)) return await injectUpgrade(peer, all)
+  // Statements and roots are JSON.
+  if (first.value[0] !== '{'.charCodeAt(0)) throw refuseDamaged()
   const bytes = await readAll(all, MAX_ENTRY_BYTES)
   return isRoot(bytes) ? await peer.injectRoot(bytes) : await peer.injection.statement(bytes)
 }
@@ -45,19 +49,21 @@ async function injectUpgrade({ injection }: InjectingPeer, file: AsyncIterable<U
     // A damaged archive fails both ends of the pipeline with the same error. Any other error is not caused by the file.
     if (error !== (await feeding)) throw error
   }
-  const cause = await feeding
-  throw new Refusal('Malformed', 'the file is damaged or is not an upgrade file', {
+  throw refuseDamaged(await feeding)
+}
+
+const refuseDamaged = (cause?: Error): Refusal =>
+  new Refusal('Malformed', 'the file is damaged or is not an upgrade file', {
     fix: 'use a file created by "upstart pack"',
     cause
   })
-}
 
 /** Injects the entry and the bundle. Returns undefined if the archive does not have the layout of an upgrade file. */
 async function injectParts(injection: PendingSubmissions, parts: Extract): Promise<string | undefined> {
   const session = {}
   let entry: Uint8Array | undefined
   for await (const part of parts) {
-    if (part.header.name !== (entry === undefined ? 'entry.json' : 'bundle.tar')) return undefined
+    if (part.header.name !== (entry === undefined ? ENTRY_NAME : 'bundle.tar')) return undefined
     if (entry === undefined) entry = await readAll(part as AsyncIterable<Uint8Array>, MAX_ENTRY_BYTES)
     else await injectPieces(injection, entry, part as AsyncIterable<Uint8Array>, session)
     const answer = await injection.entry(entry, session)

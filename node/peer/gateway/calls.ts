@@ -8,7 +8,8 @@ import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { decodeForeign } from '../../base/encoding/cbor.ts'
 import { encodeValue } from '../../base/encoding/value-codec.ts'
 import { HttpError } from '../../base/http/problem.ts'
-import { hasOnlyPlainObjects, mayContainBytes, reviveArguments, schemaOf } from '../../base/types/json-notation.ts'
+import { hasNoNotation, mayContainNotation, reviveArguments } from '../../base/types/json-notation.ts'
+import { JsonSchemas } from '../../base/types/json-schema.ts'
 import {
   CALL_HEADERS,
   disconnectSignal,
@@ -100,16 +101,16 @@ function decodeArguments(
 ): Value[] {
   if (signatures !== undefined)
     return Object.hasOwn(signatures, method) ? reviveArguments(args, signatures[method]!) : args
-  if (!mayContainBytes(args)) return args
-  // The bundle of an old version may be lost for good, and clients that have always sent such objects must keep working.
-  if (Object.hasOwn(standIn, method) && hasOnlyPlainObjects(args, standIn[method]!)) return args
-  const detail = `this peer needs the bundle of version ${version} of ${className} to decode {"base64": …}, and does not have it yet; try again later, or send CBOR`
+  if (!mayContainNotation(args)) return args
+  // The bundle of an old version may be lost for good, and clients that have always sent such objects and strings must keep working.
+  if (Object.hasOwn(standIn, method) && hasNoNotation(args, standIn[method]!)) return args
+  const detail = `this peer needs the bundle of version ${version} of ${className} to decode {"base64": …} and dates, and does not have it yet; try again later, or send CBOR`
   throw new HttpError({ status: 503, title: 'Unavailable', detail, retryAfterMs: 1000, executed: 'no' })
 }
 
-function describeArguments(signature: Signature | undefined): Readonly<Record<string, unknown>> {
+function describeArguments(signature: Signature | undefined, schemas: JsonSchemas): Readonly<Record<string, unknown>> {
   const { parameters = [], rest } = signature ?? {}
-  return { ...schemaOf({ kind: 'tuple', items: parameters }), ...(rest && { items: schemaOf(rest.type) }) }
+  return { ...schemas.of({ kind: 'tuple', items: parameters }), ...(rest && { items: schemas.of(rest.type) }) }
 }
 
 function describeEffect({ kind, idempotent }: MethodDeclaration): string {
@@ -125,6 +126,7 @@ function openApi(
   signatures: Signatures
 ): Record<string, unknown> {
   const declared = new Map(Object.entries(signatures))
+  const schemas = new JsonSchemas({ Problem: PROBLEM })
   const parameters = Object.entries(CALL_HEADERS).map(([name, description]) => ({
     name,
     in: 'header',
@@ -138,13 +140,16 @@ function openApi(
     parameters,
     requestBody: {
       description: 'Array of the arguments.',
-      content: { 'application/json': { schema: describeArguments(declared.get(method)) }, 'application/cbor': {} }
+      content: {
+        'application/json': { schema: describeArguments(declared.get(method), schemas) },
+        'application/cbor': {}
+      }
     },
     responses: {
       200: {
         description: 'Result of the method.',
         content: {
-          'application/json': { schema: schemaOf(declared.get(method)?.result ?? UNKNOWN) },
+          'application/json': { schema: schemas.of(declared.get(method)?.result ?? UNKNOWN) },
           'application/cbor': {}
         }
       },
@@ -159,7 +164,7 @@ function openApi(
     openapi: '3.1.0',
     info: { title: className, version: String(version) },
     paths: Object.fromEntries(paths),
-    components: { schemas: { Problem: PROBLEM } }
+    components: { schemas: schemas.components }
   }
 }
 

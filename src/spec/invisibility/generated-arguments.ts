@@ -172,6 +172,7 @@ export class GeneratedArguments {
       case 'void':
         return undefined
       case 'unknown':
+      case 'reference':
         return this.#value(this.#guess(name), name)
       case 'literal':
         return type.value

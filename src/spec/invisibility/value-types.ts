@@ -1,12 +1,21 @@
 /**
- * Represents the declared types of methods as plain data. The check uses them to generate arguments and to validate
- * responses.
+ * Represents the declared types of methods. The check gets them as finite trees of plain data, from which it generates arguments.
+ * Gateways and clients get a graph, in which a recursive type refers to itself.
  */
+import { memoize } from '../../caches.ts'
 import { formatCount } from '../../format.ts'
 
-export type ValueType =
-  /** `unknown` is also used for a type that is not declared or that this representation cannot express. */
-  | { readonly kind: 'unknown' | 'void' | 'string' | 'number' | 'bigint' | 'boolean' | 'date' | 'bytes' }
+/** In a graph, `name` is the name under which a type is declared. */
+export type ValueType = TypeForm & { readonly name?: string }
+
+type TypeForm =
+  /**
+   * `unknown` is also used for a type that is not declared or that this representation cannot express. In a graph, it lists what
+   * its source text mentions, and the types that are its arguments.
+   */
+  | { readonly kind: 'unknown'; readonly mentions?: readonly string[]; readonly hidden?: readonly ValueType[] }
+  | { readonly kind: 'reference'; readonly resolve: () => ValueType }
+  | { readonly kind: 'void' | 'string' | 'number' | 'bigint' | 'boolean' | 'date' | 'bytes' }
   | { readonly kind: 'literal'; readonly value: string | number | boolean | null | undefined }
   | { readonly kind: 'list'; readonly of: ValueType }
   | { readonly kind: 'tuple'; readonly items: readonly Field[] }
@@ -29,6 +38,22 @@ export interface Signature {
 }
 
 export const UNKNOWN: ValueType = { kind: 'unknown' }
+
+/** No valid declaration has a longer chain of references. An alias of itself has an endless one. */
+const MAX_REFERENCES = 64
+
+export function resolveType(type: ValueType): ValueType {
+  let target = type
+  for (let step = 0; target.kind === 'reference'; step++) target = step < MAX_REFERENCES ? target.resolve() : UNKNOWN
+  return target
+}
+
+/** Flattens nested unions. Any other type is its own only alternative. */
+export const alternativesOf = memoize((type: ValueType): readonly ValueType[] => {
+  const all = new Set([resolveType(type)])
+  for (const one of all) if (one.kind === 'union') for (const inner of one.of) all.add(resolveType(inner))
+  return [...all].filter(({ kind }) => kind !== 'union')
+})
 
 export interface Misfit {
   /** Describes the location and the problem without the value, so that all responses with the same fault have the same description. */
@@ -65,7 +90,8 @@ const IS_OF_KIND: Readonly<Record<string, (value: unknown) => boolean>> = {
 const WHOLE_RESPONSE = 'the response'
 
 /** Describes how a value fails to match a type, or returns undefined if it matches. Extra fields are allowed. */
-export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE): Misfit | undefined {
+export function misfitOf(value: unknown, given: ValueType, path = WHOLE_RESPONSE): Misfit | undefined {
+  const type = resolveType(given)
   const wrong = (problem: string): Misfit => ({ text: `${path} ${problem}`, isMissingField: false })
   if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of type ${type.kind}`)
   const inside = (name: string): string => (path === WHOLE_RESPONSE ? `the field ${name}` : `${path}.${name}`)
@@ -93,9 +119,13 @@ export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE)
       return ofFields ?? (others && firstOf(Object.values(record), (one) => misfitOf(one, others, inside('*'))))
     }
     case 'union': {
-      if (type.of.some((one) => misfitOf(value, one, path) === undefined)) return undefined
-      const alike = type.of.filter((one) => IS_OF_KIND[one.kind]?.(value) === true)
-      return alike.length === 1 ? misfitOf(value, alike[0]!, path) : wrong('does not match any of the declared types')
+      const alike: Misfit[] = []
+      for (const one of alternativesOf(type)) {
+        const misfit = misfitOf(value, one, path)
+        if (misfit === undefined) return undefined
+        if (IS_OF_KIND[one.kind]?.(value) === true) alike.push(misfit)
+      }
+      return alike.length === 1 ? alike[0] : wrong('does not match any of the declared types')
     }
     default:
       return undefined

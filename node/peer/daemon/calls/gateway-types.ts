@@ -83,10 +83,10 @@ export class GatewayTypes {
 
   async #read({ entry, upgrade }: Resolved): Promise<Signatures> {
     // The parser is large, and only a gateway that receives JSON needs it.
-    const { signaturesIn } = await import('../../../base/types/method-types.ts')
+    const { signatureGraphsIn } = await import('../../../base/types/type-graph.ts')
     const directory = await this.#init.bundles.path(entry.manifest.bundle.sha256)
     try {
-      return signaturesIn(await readFile(join(directory, typesFile(upgrade.to)), 'utf8'), upgrade.to)
+      return signatureGraphsIn(await readFile(join(directory, typesFile(upgrade.to)), 'utf8'), upgrade.to)
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return UNTYPED
       throw error

@@ -5,6 +5,8 @@ import type { Generator } from '../../../../src/prng.ts'
 export interface Drawn {
   js: string
   py: string
+  /** Whether the JSON notation cannot tell the value from another one of its type. */
+  isLossy?: boolean
 }
 
 export interface DrawnType {
@@ -15,12 +17,19 @@ export interface DrawnType {
 
 const both = (js: string, py = js): Drawn => ({ js, py })
 const quoted = (text: string): Drawn => both(JSON.stringify(text))
+const lossy = (drawn: Drawn, isLossy = true): Drawn => ({ ...drawn, isLossy: isLossy || drawn.isLossy === true })
 export const listOf = (items: readonly Drawn[]): Drawn =>
-  both(`[${items.map(({ js }) => js).join(', ')}]`, `[${items.map(({ py }) => py).join(', ')}]`)
+  lossy(
+    both(`[${items.map(({ js }) => js).join(', ')}]`, `[${items.map(({ py }) => py).join(', ')}]`),
+    items.some(({ isLossy }) => isLossy)
+  )
 function objectOf(fields: readonly (readonly [string, Drawn])[]): Drawn {
-  const text = (language: keyof Drawn) =>
+  const text = (language: 'js' | 'py') =>
     `{${fields.map(([name, one]) => `${JSON.stringify(name)}: ${one[language]}`).join(', ')}}`
-  return both(text('js'), text('py'))
+  return lossy(
+    both(text('js'), text('py')),
+    fields.some(([, one]) => one.isLossy)
+  )
 }
 
 const PIECES = [
@@ -45,7 +54,7 @@ const NUMBERS = [
   ...['0', '-1', '0.1', '-2.5e-300', '4294967296', '-4294967297', '9007199254740991', '1e+21', '5e-324'].map((one) =>
     both(one)
   ),
-  both('-0', '-0.0'),
+  lossy(both('-0', '-0.0')),
   both('2 ** 60', '2.0 ** 60'),
   both('NaN', "float('nan')"),
   both('-Infinity', "float('-inf')")
@@ -67,7 +76,7 @@ function leaves(draw: Generator): Record<string, DrawnType['value']> {
     },
     Date() {
       const ms = draw.chance(0.5) ? draw.pick(TIMES) : Math.floor(draw.fraction() * 1e13)
-      const far = [both('new Date(8.64e15)', 'RawDate(8.64e15)'), both('new Date(NaN)', "RawDate('nan')")]
+      const far = [both('new Date(8.64e15)', 'RawDate(8.64e15)'), lossy(both('new Date(NaN)', "RawDate('nan')"))]
       return draw.chance(0.1)
         ? draw.pick(far)
         : both(`new Date(${ms})`, `EPOCH + datetime.timedelta(milliseconds=${ms})`)
@@ -97,7 +106,7 @@ export class Types {
     const makers: (() => DrawnType)[] = [
       () => ({ text: `(${first.text})[]`, value: (is) => listOf(some(draw, () => first.value(is))) }),
       () => ({ text: `[${first.text}, ${second.text}]`, value: (is) => listOf([first.value(is), second.value(is)]) }),
-      () => ({ text: 'unknown', value: () => first.value(true) }),
+      () => ({ text: 'unknown', value: () => lossy(first.value(true)) }),
       () => ({
         text: `Record<string, ${first.text}>`,
         value: (is) => objectOf(draw.sample(FIELDS, draw.below(3)).map((name) => [name, first.value(is)]))
@@ -107,11 +116,15 @@ export class Types {
         const hasNumber = members.some(({ text }) => text === 'number')
         return {
           text: members.map(({ text }) => text).join(' | '),
-          value: (is) => draw.pick(members).value(is || hasNumber)
+          value: (is) =>
+            lossy(draw.pick(members).value(is || hasNumber), hasNumber || members.some(({ text }) => text === 'string'))
         }
       },
       () => this.#object(first, second),
       () => this.#tagged(first, second),
+      () => this.#chain(first),
+      () => this.#filter(first),
+      () => this.#folder(first),
       () => {
         const tree = (levels: number, is?: boolean): Drawn =>
           objectOf([
@@ -135,6 +148,46 @@ export class Types {
       value: (is) =>
         objectOf([[one, required.value(is)], ...(this.#draw.chance(0.5) ? [[other, optional.value(is)] as const] : [])])
     }
+  }
+
+  /** The type lies inside a dozen named types. */
+  #chain(inner: DrawnType): DrawnType {
+    return Array.from({ length: 12 }).reduce<DrawnType>((next) => {
+      const name = `Type${this.declarations.length}`
+      this.declarations.push(`export type ${name} = { next: ${next.text} }`)
+      return { text: name, value: (is) => objectOf([['next', next.value(is)]]) }
+    }, inner)
+  }
+
+  /** A recursive union with twelve cases. */
+  #filter(leaf: DrawnType): DrawnType {
+    const name = `Type${this.declarations.length}`
+    const cases = Array.from({ length: 12 }, (_, at) => `{ left: ${name}; right?: ${name}; op: 'op${at}' }`)
+    this.declarations.push(`export type ${name} = { op: 'leaf'; value: ${leaf.text} } | ${cases.join(' | ')}`)
+    const nest = (left: Drawn): Drawn =>
+      objectOf([
+        ['left', left],
+        ['op', quoted(`op${this.#draw.below(12)}`)]
+      ])
+    const bottom = (is?: boolean): Drawn =>
+      objectOf([
+        ['op', quoted('leaf')],
+        ['value', leaf.value(is)]
+      ])
+    return { text: name, value: (is) => Array.from({ length: this.#draw.pick([0, 1, 8]) }).reduce(nest, bottom(is)) }
+  }
+
+  /** An interface that contains another one, which extends it. */
+  #folder(content: DrawnType): DrawnType {
+    const name = `Type${this.declarations.length}`
+    this.declarations.push(`export interface ${name} { parts: ${name}Part[] }`)
+    this.declarations.push(`export interface ${name}Part extends ${name} { content: ${content.text} }`)
+    const part = (levels: number, is?: boolean): Drawn =>
+      objectOf([
+        ['parts', listOf(levels === 0 ? [] : [part(levels - 1, is)])],
+        ['content', content.value(is)]
+      ])
+    return { text: name, value: (is) => objectOf([['parts', listOf([part(this.#draw.pick([0, 6]), is)])]]) }
   }
 
   #tagged(...members: DrawnType[]): DrawnType {

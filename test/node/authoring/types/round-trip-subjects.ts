@@ -11,7 +11,7 @@ import { FAR } from '../../../src/upgrade/fleet.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
 import { PackedNode } from '../../library/forms/packed-node.ts'
 import { envelopeOf, packVersions, rollbackOf } from '../../library/forms/packed-versions.ts'
-import { gatewayFor, sent } from './generated-clients.ts'
+import { openShopGateways, sent, sentArguments } from './generated-clients.ts'
 import type { Subject } from './round-trips.ts'
 
 const initClient = (first: string) => async (lib: string) => {
@@ -24,10 +24,8 @@ export async function startHere(directory: string, sources: string[]): Promise<S
   const files = (await packVersions(directory, sources)).map(({ file }) => file)
   const node = await PackedNode.start(join(directory, 'node'), 'Shop', [...files, await rollbackOf(files[1]!)])
   const call = async (version: number, method: string, ...args: Value[]) =>
-    sent(await node.call(version, method, ...sent(args)))
-  const gateways = await Promise.all(
-    [1, 2].map((version) => gatewayFor(`Shop@${version}`, ({ method, args }) => call(version, method, ...args)))
-  )
+    sent(await node.call(version, method, ...sentArguments(args)))
+  const gateways = await openShopGateways(join(sources[0]!, 'shop.ts'), call)
   return {
     writeClients: initClient(files[0]!),
     url: (version) => gateways[version - 1]!.url,

@@ -10,7 +10,7 @@ import { pythonClient } from '../../../../node/authoring/types/python-client.ts'
 import { typescriptClient } from '../../../../node/authoring/types/typescript-client.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { exportSources } from '../../../harness/frozen-release.ts'
-import { gatewayFor, sent } from './generated-clients.ts'
+import { openShopGateways, sent, sentArguments } from './generated-clients.ts'
 import { playRoundTrips, type Subject } from './round-trips.ts'
 
 /** Packing takes too long for the quick suite, so the classes run in a test group. The long test uses bundles and the real store. */
@@ -23,10 +23,8 @@ async function startInMemory(sources: string[]): Promise<Subject> {
   const group = await createTestGroup({ classes: { Shop: { object: First, upgrades: [{ object: Second }] } } })
   const peer = group.peers[0]!
   const call = async (version: number, method: string, ...args: Value[]) =>
-    sent(await peer.object('Shop', version)[method](...sent(args)))
-  const gateways = await Promise.all(
-    [1, 2].map((version) => gatewayFor(`Shop@${version}`, ({ method, args }) => call(version, method, ...args)))
-  )
+    sent(await peer.object('Shop', version)[method](...sentArguments(args)))
+  const gateways = await openShopGateways(join(sources[0]!, 'shop.ts'), call)
   return {
     async writeClients(lib) {
       const names = Object.keys(First.methods)
@@ -52,8 +50,13 @@ describe('round trips of drawn values', function () {
   it('U21, H16: each value comes back equal, or is refused before it is executed', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-round-trips-'))
     try {
-      const { kept, refused } = await playRoundTrips(directory, 1, { methods: 8, hasRollback: false }, startInMemory)
-      assert.ok(kept > refused && refused > 0)
+      const { kept, refused, asJson } = await playRoundTrips(
+        directory,
+        1,
+        { methods: 8, hasRollback: false },
+        startInMemory
+      )
+      assert.ok(kept > refused && refused > 0 && asJson > 0)
     } finally {
       rmSync(directory, { recursive: true })
     }

@@ -1,10 +1,11 @@
 /**
- * The property of values (SPEC U21, H16): a value that a generated client sends goes through the gateway, the store, an upgrade and its
+ * The property of values (SPEC U21, H16): a value that a generated client, a JSON client or the library sends goes through the gateway, the store, an upgrade and its
  * rollback, and comes back equal to both clients. Otherwise it is refused before anything is executed.
  */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { resultToJson } from '../../../../node/library/program/json-values.ts'
 import { Generator } from '../../../../src/prng.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { assertSameValue } from '../../base/encoding/odd-values.ts'
@@ -18,7 +19,7 @@ export interface Subject {
   writeClients(lib: string): Promise<void>
   /** The gateway for callers of version 1 or 2. */
   url(version: number): string
-  /** Calls without a generated client. */
+  /** Calls as the library does. */
   call(version: number, method: string, ...args: Value[]): Promise<Value>
   /** Upgrades to version 2 on the first call, and rolls back on the second call. */
   advance(): Promise<void>
@@ -107,6 +108,9 @@ function drawCall(draw: Generator, key: string, { name, parameters }: DrawnMetho
   }
 }
 
+const hasNotation = ({ args, expected }: Call): boolean =>
+  expected !== undefined && args.every(({ js, isLossy }) => js !== 'undefined' && isLossy !== true)
+
 const evaluated = ({ js }: Drawn): any => new Function(`return ${js}`)()
 const inPython = (method: string): string => (['from', 'pass', 'None'].includes(method) ? `${method}_` : method)
 
@@ -116,7 +120,7 @@ export async function playRoundTrips(
   seed: number,
   size: Size,
   start: (sources: string[]) => Promise<Subject>
-): Promise<{ kept: number; refused: number }> {
+): Promise<{ kept: number; refused: number; asJson: number }> {
   const draw = new Generator(seed)
   const types = new Types(draw)
   const methods = drawMethods(draw, types, size.methods)
@@ -130,6 +134,8 @@ export async function playRoundTrips(
     const { connectShop } = await import(pathToFileURL(join(lib, 'shop.ts')).href)
     const kept: Call[] = []
     let calls = 0
+    let refused = 0
+    let asJson = 0
     const drawCalls = () => methods.map((one) => drawCall(draw, `${seed}/${calls++}`, one))
     for (const phase of [
       'before the upgrade',
@@ -145,7 +151,22 @@ export async function playRoundTrips(
         if (expected === undefined) await assert.rejects(result, { name: 'Malformed', executed: 'no' }, key)
         else assertSameValue(await result, evaluated(expected), key)
       }
-      kept.push(...[...ofTypescript, ...ofPython].filter(({ expected }) => expected !== undefined))
+      const ofJson = drawCalls().filter(hasNotation)
+      for (const { key, method, args } of ofJson) {
+        const body = resultToJson([key, ...args.map(evaluated)])
+        const response = await fetch(`${subject.url(draw.between(1, 2))}/call/Shop/${method}`, { method: 'POST', body })
+        assert.equal(response.status, 200, `${key}: ${await response.text()}`)
+      }
+      const ofLibrary = drawCalls()
+      for (const { key, method, args, expected } of ofLibrary) {
+        const result = subject.call(draw.between(1, 2), method, key, ...args.map(evaluated))
+        if (expected === undefined) await assert.rejects(result, { name: 'ApplicationError', executed: 'no' }, key)
+        else assertSameValue(await result, evaluated(expected), key)
+      }
+      const made = [...ofTypescript, ...ofPython, ...ofJson, ...ofLibrary]
+      refused += made.filter(({ expected }) => expected === undefined).length
+      asJson += ofJson.length
+      kept.push(...made.filter(({ expected }) => expected !== undefined))
       const writes = ofPython.map(({ key, method, args, expected }) => {
         const call = `shops[${draw.below(2)}].${inPython(method)}('${key}', ${args.map(({ py }) => py).join(', ')})`
         return expected === undefined ? `refused('${key}', lambda: ${call})` : `same('${key}', ${call}, ${expected.py})`
@@ -166,7 +187,7 @@ export async function playRoundTrips(
       }
       assert.equal(await subject.call(1, 'count'), kept.length, 'no refused call was executed')
     }
-    return { kept: kept.length, refused: calls - kept.length }
+    return { kept: kept.length, refused, asJson }
   } finally {
     await subject.close()
   }
