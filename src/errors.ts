@@ -201,6 +201,7 @@ export type RefusalName =
   | 'CodeUnavailable'
   | 'UnsafePath'
   | 'IncompleteCheckout'
+  | 'UntrackedFiles'
   | 'FileChanged'
   | 'UnknownClass'
   | 'UnknownStrategy'
@@ -323,6 +324,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The clone lacks files of its commit, as in a sparse checkout or without the files of Git LFS.',
     retry: 'no',
     fix: 'Run the git command that the message gives, or list the files in `exclude`.'
+  },
+  UntrackedFiles: {
+    meaning: 'The release would have files that git does not track, and that are neither included nor built.',
+    retry: 'no',
+    fix: 'Move the files away, let git ignore them, or add them to git.'
   },
   FileChanged: {
     meaning: 'A file of the application changed while `deploy` was packing it. Nothing was sent.',
@@ -523,7 +529,6 @@ export const USAGE_KINDS = {
   IncompleteCheckout: 'A submodule is not checked out.',
   CannotShip: 'A file of the release cannot be read, or the release has no files.',
   SecretInRelease: 'The release would carry a secret to every peer.',
-  UntrackedFiles: 'The release would have files that git does not track, and that are neither included nor built.',
   SecretsDiffer: 'The hosts do not all have the same file of secrets.',
   WrongPlatform: 'The native code or the command does not fit the system of a host.',
   CodeUnavailable: 'The code of an earlier version is needed, but is not at hand.',

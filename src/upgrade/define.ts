@@ -22,6 +22,7 @@ import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
 import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
 import { transformProgramSchema } from './program-fields.ts'
+import { listSecretVariables } from './public-variables.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 import { type UnitProgram, type UnitRecipe, unitProgramSchema } from './unit-recipe.ts'
 import { decodeMarkers } from './version-facts.ts'
@@ -348,10 +349,19 @@ const hasUnit = (server: unknown): boolean => (Object(server) as { unit?: unknow
 
 /** The field `unit` selects the schema, so that an error describes only the kind of recipe that the author has written. */
 const recipeSchema = z.unknown().transform((given, context): ServerProgram | UnitProgram => {
-  const parsed = (hasUnit(given) ? unitProgramSchema : serverProgramSchema).safeParse(given)
-  if (parsed.success) return parsed.data
-  context.issues.push(...(parsed.error.issues as z.core.$ZodRawIssue[]))
-  return z.NEVER
+  const schema = hasUnit(given) ? unitProgramSchema : serverProgramSchema
+  const { publicVariables: marked, ...recipe } = Object(given) as { publicVariables?: unknown }
+  // The peers do not know the marks, which only this check needs.
+  const parsed = schema.safeParse(marked === undefined ? given : recipe)
+  if (!parsed.success) {
+    context.issues.push(...(parsed.error.issues as z.core.$ZodRawIssue[]))
+    return z.NEVER
+  }
+  const message =
+    'every peer would get what may be a secret; move it to "environment", or list its name in "publicVariables"'
+  for (const name of listSecretVariables(parsed.data.variables ?? {}, Array.isArray(marked) ? marked : []))
+    context.addIssue({ code: 'custom', path: ['variables', name], message })
+  return parsed.data
 })
 
 const hostsSchema = z.union(

@@ -33,6 +33,8 @@ export interface ServerRecipe {
    * @default none
    */
   variables?: Record<string, string>
+  /** The names of variables that look like secrets, but whose values anybody may read. @default none */
+  publicVariables?: string[]
   /**
    * Tests the new version before the upgrade is committed. It has no network access and cannot write to the data. If it fails,
    * the old version keeps running.

@@ -1,7 +1,7 @@
 /** Builds an application, and turns its directory into the files and the description of a release. It needs no fleet. */
 import { existsSync } from 'node:fs'
 import { isAbsolute, join, normalize } from 'node:path'
-import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { formatSome, shortenAtWord } from '../../../src/format.ts'
 import type { RemedyStep } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
@@ -107,7 +107,7 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
 function refuseUntracked(paths: readonly string[]): void {
   if (paths.length === 0) return
   const problem = `every peer and watcher would get files that git does not track: ${formatSome(paths, MAX_NAMED_FILES)}`
-  throw new UsageRefusal('UntrackedFiles', problem, {
+  throw new Refusal('UntrackedFiles', problem, {
     fix: 'move them away or list them in .gitignore. To ship a file, run "git add" for it, or list it in "include"'
   })
 }

@@ -1,5 +1,5 @@
 /** Refuses a release whose variables may hold a secret (SPEC U31). Commands that ship nothing still accept the service file. */
-import { UsageRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { listSecretVariables } from '../../../src/upgrade/public-variables.ts'
 import { type ServiceFile, writtenNameOf } from './service-file.ts'
 
@@ -15,6 +15,6 @@ export function refuseSecretVariables({ settings, publicVariables, placeOf }: Se
     if (names === '') continue
     const problem = `${placeOf(key)}: ${writtenNameOf(key)}: every peer would get what may be a secret in ${names}`
     const fix = `${FIXES[key]}. If anybody may read the values, add "publicVariables: [${names}]"`
-    throw new UsageRefusal('SecretInRelease', problem, { fix })
+    throw new Refusal('Malformed', problem, { fix })
   }
 }

@@ -24,6 +24,14 @@ describe('the definition of a server (SPEC X1)', () => {
     assert.equal(upgrade.undo, undefined)
   })
 
+  it('U31: may have a variable that looks like a secret only if that is marked as public', () => {
+    const recipe = { ...server, variables: { ROOT_PASSWORD: 'hunter2' } }
+    assert.throws(() => define({ server: recipe }), /^(?!.*hunter2).*variables\.ROOT_PASSWORD.*may be a secret/)
+    const [program] = Object.values(define({ server: { ...recipe, publicVariables: ['ROOT_PASSWORD'] } }).programs)
+    assert.partialDeepStrictEqual(program, { variables: recipe.variables })
+    assert.ok(!('publicVariables' in program!))
+  })
+
   it('gets the default minimum ready time, unless it sets one or both durations', () => {
     const minReadyOf = (minReady: unknown) => {
       const [program] = Object.values(define({ server: { ...server, minReady } }).programs)

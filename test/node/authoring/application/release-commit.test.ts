@@ -89,14 +89,14 @@ describe('a release and its commit', () => {
     commit({ [FILE]: `${BASE}build: touch stamp\ninclude: [vendor]\nexclude: [notes]\n`, '.gitignore': 'ignored' })
     app.write({ 'dump.sql': 'rows', 'vendor/a.js': '', notes: '', ignored: '' })
     symlinkSync('server.js', app.path('link'))
-    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /does not track: dump\.sql, link\b/ })
+    await assert.rejects(build(), { name: 'UntrackedFiles', message: /does not track: dump\.sql, link\b/ })
     for (const name of ['dump.sql', 'link']) rmSync(app.path(name))
     assert.deepEqual(list(await build()), ['.gitignore', 'stamp', 'vendor/a.js'])
   })
 
   it('U31: a repository without a commit ships only what git has been given, and the service file', async () => {
     whole.git('init', '--quiet')
-    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /does not track: server\.js\b/ })
+    await assert.rejects(build(), { name: 'UntrackedFiles', message: /does not track: server\.js\b/ })
     app.git('add', 'server.js')
     assert.equal(read(await build(), FILE), BASE)
   })
@@ -201,7 +201,7 @@ describe('a release and its commit', () => {
       ['common/a.py', 'node_modules/billing/dist/a.js', 'settings.py']
     )
     whole.write({ 'common/a.py': 'edited', 'billing/new.js': '' })
-    await assert.rejects(build(), { kind: 'UntrackedFiles', message: /: node_modules\/billing\/new\.js/ })
+    await assert.rejects(build(), { name: 'UntrackedFiles', message: /: node_modules\/billing\/new\.js/ })
     whole.git('add', 'billing/new.js')
     await assertDiffers(
       'shipped with uncommitted changes: common/a.py',

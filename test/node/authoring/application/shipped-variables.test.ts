@@ -36,7 +36,7 @@ for (const [key, write] of Object.entries({
       for (const [name, value] of Object.entries(SECRETS)) {
         const service = parse(write({ [name]: value }))
         const message = new RegExp(`^(?!.*hunter2)file:4:\\d+: ${key}: .* a secret in ${name}\\b`)
-        assert.throws(() => refuseSecretVariables(service), { kind: 'SecretInRelease', message })
+        assert.throws(() => refuseSecretVariables(service), { name: 'Malformed', message })
       }
     })
 
