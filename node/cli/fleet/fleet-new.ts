@@ -27,7 +27,7 @@ import { readTrust } from '../options.ts'
 import { LocalPeer } from '../practice/local-peer.ts'
 import { PracticeFleet } from '../practice/practice-fleet.ts'
 import { refuseManaged } from '../practice/practice-settings.ts'
-import { describeFutureDashboard, describeLocalDashboard } from './dashboard-address.ts'
+import { describeLocalDashboard } from './dashboard-address.ts'
 import { describeListeners, type OpenListener } from './service-urls.ts'
 import { Steps } from './steps.ts'
 
@@ -106,7 +106,7 @@ export async function createFleet(
     local === undefined
       ? [`next: ${formatCommand(upstart`host add root@HOST`)}`]
       : [`next: ${formatCommand(chooseFirstStep(file))}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
-  const dashboard = practice === undefined ? [describeFutureDashboard()] : describeLocalDashboard(practice.dashboard)
+  const dashboard = practice === undefined ? [] : describeLocalDashboard(practice.dashboard)
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}`
   return {
     json: { name, fleet, path: file, peers, notes, ...(listeners.length > 0 && { listeners }) },

@@ -168,7 +168,8 @@ async function run(
     log.warn({ reason: obstacle(error) }, 'cannot write the addresses of this peer to standard output')
   )
   // The first line on stdout is for programs that start a peer. All other output is logged to stderr.
-  process.stdout.write(`${JSON.stringify({ peer: started.id, addresses: started.addresses(), http: started.http })}\n`)
+  const { id, http, httpToken } = started
+  process.stdout.write(`${JSON.stringify({ peer: id, addresses: started.addresses(), http, httpToken })}\n`)
   notifySystemd(process.env, `peer ${started.id}`, log)
   hasStarted = true
   onStarted(hasObjects)

@@ -52,6 +52,8 @@ export interface RunningPeer {
   addresses(): string[]
   /** The URL of the dashboard, or null if there is none. */
   readonly http: string | null
+  /** In a private fleet, the dashboard needs this token in its query, as in `?token=…`. */
+  readonly httpToken: string | undefined
   call(request: CallRequest): Promise<Value>
   status(): Status
   readonly injection: PendingSubmissions
@@ -150,6 +152,10 @@ class Daemon implements StartedPeer {
 
   get http(): string | null {
     return this.#endpoints?.pageUrl ?? null
+  }
+
+  get httpToken(): string | undefined {
+    return this.#endpoints?.issueToken()
   }
 
   get injection(): PendingSubmissions {

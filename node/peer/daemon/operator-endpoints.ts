@@ -13,6 +13,7 @@ import { RECORD_FILE } from '../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import { placeOf } from '../config/http-address.ts'
 import type { ObservedPeer } from '../dashboard/readiness.ts'
+import { DashboardTokens, withToken } from '../dashboard/tokens.ts'
 import { createPeerKey, localSeed, localToken } from '../keys/peer-key.ts'
 import { type ControlHandlers, type LockChange, serveControl } from '../network/operator-protocol.ts'
 import { Onsets } from '../status/problems/problem.ts'
@@ -44,6 +45,7 @@ type Below = Resources &
 export class OperatorEndpoints {
   readonly submissions: PendingSubmissions
   readonly #below: Below
+  readonly #tokens: DashboardTokens
   readonly #rollout = new RolloutProgress((peer) => this.#below.lostPeers.isUnreachable(peer))
   readonly #onsets = new Onsets()
   readonly #history: FleetHistory
@@ -57,6 +59,7 @@ export class OperatorEndpoints {
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
     this.#below = below
+    this.#tokens = new DashboardTokens(core, below.key.seed)
     this.submissions = new PendingSubmissions({
       peer: core,
       bundles,
@@ -71,6 +74,12 @@ export class OperatorEndpoints {
   /** The URL of the dashboard, or null if there is none. */
   get pageUrl(): string | null {
     return this.#page?.url ?? null
+  }
+
+  /** Returns the dashboard's token for an admitted client, or for this host if there is no ticket. It is undefined if none is needed. */
+  issueToken(ticket?: string): string | undefined {
+    if (this.#page === undefined || !this.#tokens.areRequired) return undefined
+    return ticket === undefined ? this.#tokens.own : this.#tokens.issue(this.#below.core.roots.trust.openTicket(ticket))
   }
 
   /** @throws Refusal if the dashboard's address cannot be opened */
@@ -161,7 +170,10 @@ export class OperatorEndpoints {
       },
       status: (client, request) => {
         this.#seen.set(client, this.#markProgress())
-        return this.status(request)
+        const isOwn = client.peer === ownHost || client.peer === core.id
+        const httpToken = this.issueToken(isOwn ? undefined : client.ticket)
+        const status = this.status(request)
+        return { ...status, http: withToken(status.http, httpToken) }
       },
       logPage: this.#readPage,
       untilChanged: async (ms, client) => {
@@ -245,6 +257,7 @@ export class OperatorEndpoints {
       isFailing: (object) => served.isFailing(object),
       isUnreachable: (peer) => lostPeers.isUnreachable(peer),
       allowedHosts: [...options.allowedHosts, ...options.proxyNames],
+      mayRead: (token) => this.#tokens.accepts(token, loop.time()),
       events: () => this.#history.events,
       metering,
       counters: () => counters.loaded,

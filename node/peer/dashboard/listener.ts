@@ -45,7 +45,10 @@ export async function listen(
   })
   const others = await openPort(listener, place)
   if (!isOwnHost(place))
-    log.warn({ http: place }, 'every program that can reach this address can read the status of the fleet')
+    log.warn(
+      { http: place },
+      'every program that can reach this address can read the metrics, and the status of an open fleet'
+    )
   return {
     url: formatListenerUrl(listener, place),
     address: 'path' in place ? undefined : (listener.address() as AddressInfo).address,

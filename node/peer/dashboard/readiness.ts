@@ -23,6 +23,8 @@ export interface ObservedPeer {
   readonly metering: Libp2pMetrics | undefined
   /** The host names that requests may use. @default none */
   readonly allowedHosts?: readonly string[]
+  /** Whether a request with this token, which may be empty, may read the status and the history. */
+  mayRead(token: string): boolean
   /** Returns the custom counters of classes, or undefined if no class has used any. */
   counters?(): ClassCounters | undefined
   /** Returns the reason why the peer is not taking part in its fleet, or undefined if it is taking part. */
@@ -54,9 +56,9 @@ function describeAbsence({ core, outside }: Pick<ObservedPeer, 'core' | 'outside
   return obstacle === undefined ? undefined : `this peer ${obstacle}`
 }
 
-function describeDown(name: string, { phase, target, reason }: ObjectRecord): string {
-  const state = target > 0 ? `${phase} version ${target}` : 'does not serve'
-  return `${name}: ${state}${reason === '' ? '' : `, ${reason}`}`
+/** A health check needs no token, so it omits the record's reason, which may quote the service's output. */
+function describeDown(name: string, { phase, target }: ObjectRecord): string {
+  return `${name}: ${target > 0 ? `${phase} version ${target}` : 'does not serve'}`
 }
 
 /** A peer that is ready has a reason only if it has a fault that it shares with all of its alternatives. */

@@ -41,6 +41,7 @@ export async function createHttpServer(
   const app = createApplication({ place, flag: 'http', allowedHosts: peer.allowedHosts, log, headersMs, requestMs: 0 })
   const { server } = app
   limitConnections(server, connections, idleMs)
+  if (!('path' in place)) requireTokens(app, peer)
   addRoutes(app, peer)
   await app.ready()
   // Node starts enforcing request timeouts only after this event.
@@ -73,6 +74,22 @@ const SECURITY_HEADERS = {
   'cross-origin-resource-policy': 'same-origin',
   'cross-origin-opener-policy': 'same-origin',
   'cache-control': 'no-cache'
+}
+
+function readToken({ headers, query }: FastifyRequest): string {
+  const { token } = query as { token?: unknown }
+  return typeof token === 'string' ? token : (/^Bearer (\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
+}
+
+/** Guards every route that reads the API (SPEC W4). The permissions of a Unix socket already say who may read. */
+function requireTokens(app: FastifyInstance, peer: ObservedPeer): void {
+  app.addHook('onRequest', async (request, reply) => {
+    const isGuarded = request.method !== 'POST' && request.routeOptions.url?.startsWith('/api/') === true
+    if (!isGuarded || peer.mayRead(readToken(request))) return
+    reply.header('www-authenticate', 'Bearer')
+    const detail = 'this fleet is private; send the token that "upstart status --verbose" prints when it asks this peer'
+    throw new HttpError({ status: 401, title: 'NotAdmitted', detail })
+  })
 }
 
 function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {

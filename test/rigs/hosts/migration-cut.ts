@@ -75,8 +75,18 @@ async function writeFiles(directory: string, files: Record<string, string>): Pro
 
 const call = (host: string, method: string, ...args: unknown[]): Promise<string> =>
   requestOnce(`http://${host}:8080/call/Cart/${method}`, args)
-const readStatus = async (host: string): Promise<Status> =>
-  JSON.parse(await requestOnce(`http://${host}:7070/api/status`))
+
+/** Returns a function that reads a host's status over HTTP, which is much quicker than a command on that host. */
+function createStatusReader({ machines }: SshHosts): (host: string) => Promise<Status> {
+  const tokens = new Map<string, string>()
+  return async (host) => {
+    if (!tokens.has(host)) {
+      const text = await machines.find(({ address }) => address === host)!.run('upstart status --json || true')
+      tokens.set(host, new URL((JSON.parse(text) as Status).http!).search)
+    }
+    return JSON.parse(await requestOnce(`http://${host}:7070/api/status${tokens.get(host)}`))
+  }
+}
 
 async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
   const directory = join(run, ARM.name)
@@ -112,6 +122,7 @@ export async function migrateWithPowerCut(
 ): Promise<void> {
   const addresses = [...hosts.machines, ARM].map(({ address }) => address)
   const [first] = addresses as [string]
+  const readStatus = createStatusReader(hosts)
   // A peer that is still starting refuses the connection.
   const isServing = (host: string): Promise<boolean> =>
     readStatus(host).then(

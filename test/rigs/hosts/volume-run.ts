@@ -90,7 +90,7 @@ export class VolumeRun {
   }
 
   async #listProblems(): Promise<NonNullable<Status['fleetProblems']>> {
-    const text = await this.#hosts.machines[0]!.run('curl --silent --fail 127.0.0.1:7070/api/status')
+    const text = await this.#hosts.machines[0]!.run('upstart status --json || true')
     return (JSON.parse(text) as Status).fleetProblems!
   }
 

@@ -22,7 +22,7 @@ export function Matrix({ head, log, calls }: Pick<Status, 'head' | 'log' | 'call
   const [matrices, setMatrices] = useState<ClassMatrix[]>([])
   const [failure, setFailure] = useState('')
   useEffect(() => {
-    fetch('/api/matrix')
+    fetch(`/api/matrix${location.search}`)
       .then(async (answer) => setMatrices((await answer.json()) as ClassMatrix[]))
       .then(() => setFailure(''))
       .catch((error: Error) => setFailure(error.message))

@@ -24,7 +24,7 @@ import { Versions } from './versions.tsx'
 
 function Page() {
   const live = useLive()
-  const { status, isConnected } = live
+  const { status, isConnected, needsToken } = live
   useEffect(() => {
     document.title = status === null ? 'upstart-peer' : `${titleOf(status)} · upstart-peer`
   })
@@ -49,7 +49,15 @@ function Page() {
         </p>
         <Inject />
       </header>
-      <main>{status !== null && <Fleet live={live} status={status} />}</main>
+      <main>
+        {needsToken && (
+          <p role="alert">
+            This fleet is private, and this address has no valid token. Open the address that{' '}
+            <code>upstart status --verbose</code> prints when it asks this peer.
+          </p>
+        )}
+        {status !== null && <Fleet live={live} status={status} />}
+      </main>
     </>
   )
 }
@@ -123,9 +131,12 @@ interface Live {
   history: History | null
   samples: readonly Sample[]
   isConnected: boolean
+  needsToken: boolean
 }
 
-const NOTHING: Live = { status: null, history: null, samples: [], isConnected: false }
+const NOTHING: Live = { status: null, history: null, samples: [], isConnected: false, needsToken: false }
+/** The query has the token, if there is one. */
+const EVENTS = `/api/events/abridged${location.search}`
 const RECONNECT_MS = 3_000
 const MAX_SAMPLES = 2_000
 
@@ -148,9 +159,10 @@ function useLive(): Live {
     }
     const open = () => {
       close()
-      events = new EventSource('/api/events/abridged')
+      events = new EventSource(EVENTS)
       const on = (name: string, receive: (value: never) => void) =>
         events?.addEventListener(name, (event) => receive(parse((event as MessageEvent<string>).data) as never))
+      events.onopen = () => change({ needsToken: false })
       on('course', (samples: Sample[]) => change({ samples }))
       on('history', (history: History) => change({ history }))
       on('status', (status: Status) =>
@@ -159,7 +171,13 @@ function useLive(): Live {
       events.onerror = () => {
         change({ isConnected: false })
         // The browser reconnects by itself, unless the peer refused the connection.
-        if (events?.readyState === EventSource.CLOSED) timer = setTimeout(open, RECONNECT_MS)
+        if (events?.readyState !== EventSource.CLOSED) return
+        timer = setTimeout(open, RECONNECT_MS)
+        // An event source does not tell why it was refused.
+        fetch(EVENTS, { method: 'HEAD' }).then(
+          ({ status }) => change({ needsToken: status === 401 }),
+          () => change({ needsToken: false })
+        )
       }
     }
     const update = () => (document.hidden ? close() : open())

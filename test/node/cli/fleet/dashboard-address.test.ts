@@ -1,9 +1,6 @@
 /** The address of the dashboard that `fleet new` and `deploy` print. The test of the README opens that of a practice fleet. */
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
-import { parse } from 'yaml'
-import { describeDashboard, INSTALLED_DASHBOARD } from '../../../../node/cli/fleet/dashboard-address.ts'
+import { describeDashboard } from '../../../../node/cli/fleet/dashboard-address.ts'
 import { FakeFleet } from '../fake-fleet.ts'
 
 describe('the address of the dashboard', () => {
@@ -26,13 +23,15 @@ describe('the address of the dashboard', () => {
     assert.equal(describeAt('http://0.0.0.0:7070/', 'web-1'), 'dashboard: http://web-1.example:7070/')
   })
 
+  it('has the token that the peer of a private fleet has issued', () => {
+    const status = { ...new FakeFleet().status, http: 'http://127.0.0.1:7070/?token=abc' }
+    const host = { name: 'web-1', group: 'shop', address: `/dns4/web-1/tcp/4001/p2p/${status.peer}`, ssh: 'web-1' }
+    for (const isPractice of [true, false])
+      assert.match(describeDashboard(status, [host], isPractice).join(), /^dashboard: \S+:7070\/\?token=abc( |$)/)
+  })
+
   it('is omitted if a browser cannot open it', () => {
     for (const http of [null, 'unix:/run/dashboard'])
       for (const isPractice of [true, false]) assert.equal(describeAt(http, 'web-1', isPractice), '')
-  })
-
-  it('is announced for a new fleet as "host add" will configure it', () => {
-    const file = resolve(import.meta.dirname, '../../../../scripts/deploy/peer.yaml')
-    assert.equal(parse(readFileSync(file, 'utf8')).http, INSTALLED_DASHBOARD)
   })
 })

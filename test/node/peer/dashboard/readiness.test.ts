@@ -140,6 +140,15 @@ describe('the readiness of one service (SPEC W7)', () => {
     }
   })
 
+  it('W4: it does not say why a service is down, because that may quote its output', () => {
+    const fleet = new BalancedFleet()
+    fleet.crash('peerTwo')
+    const core = fleet.network.peer('peerTwo').queries
+    assert.match(core.objects.get(OBJECT)!.record().reason, /it crashed/)
+    const reasons = [fleet.readinessOf('peerTwo').reason, unreadiness({ core, outside: () => undefined })]
+    assert.deepEqual(reasons, [`${OBJECT}: does not serve`, `${OBJECT}: does not serve`])
+  })
+
   it('W7: a host that does not serve, or cannot open its port, steps back unless no other host is up', () => {
     const fleet = new BalancedFleet()
     fleet.closePort('peerOne')
