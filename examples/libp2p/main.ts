@@ -27,7 +27,7 @@ async function startNode(role: string) {
     streamMuxers: [yamux()],
     services: {
       identify: identify(),
-      upstart: upstart({ data: `${role}-data`, root: 'root.json', name: role, labels: { role } })
+      upstart: upstart({ data: `${role}-data`, root: 'root.json', name: role, labels: { role }, sandbox: 'auto' })
     }
   })
   node.services.upstart.addEventListener('stopped', ({ detail }) => console.error(`the ${role} has stopped`, detail))

@@ -104,6 +104,11 @@ export class PeerQueries {
   get roots(): Roots {
     return this.#gossip.roots
   }
+  /** Why this peer may run no new code, or undefined if it may (H9). */
+  get sandboxFault(): string | undefined {
+    return this.#context.sandboxFault
+  }
+
   get statements(): StatementSet {
     return this.#context.statements
   }

@@ -81,6 +81,8 @@ export class Reader {
     const path = [join(ROOT, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(delimiter)
     // Without the variable, `upstart` and `upstart-peer` each keep a warm compile cache of their own in the checkout.
     this.environment = { ...process.env, ...GIT_IDENTITY, PATH: path, NODE_COMPILE_CACHE: undefined }
+    // The test runner sets this on a machine without bubblewrap, but a reader has only what the page says.
+    this.environment['UPSTART_PEER_SANDBOX'] = undefined
   }
 
   static async begin(page: string, { awaited, ports }: { awaited: RegExp; ports: readonly string[] }): Promise<Reader> {

@@ -29,7 +29,9 @@ describe(PAGE, function () {
     const started = { ...release[0]!, text: `$ upstart fleet new --local 2\n…\n$ ${again!.command}\n${again!.output}` }
     await reader.followBlocks([stopped, started])
     const { text } = await shell('upstart fleet new --local 2', reader.workingDirectory, reader.environment)
-    const dashboard = await fetch(/^dashboard: (\S+)$/m.exec(text)![1]!)
+    const address = new URL(/^dashboard: (\S+)$/m.exec(text)![1]!)
+    assert.equal((await fetch(new URL(`/api/status${address.search}`, address))).status, 200)
+    const dashboard = await fetch(address)
     assert.match(await dashboard.text(), /^<!doctype html>/i)
   })
 

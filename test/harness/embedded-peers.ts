@@ -17,7 +17,7 @@ export async function startHere(
   rootBytes: Uint8Array,
   log: Logger = pino({ level: 'silent' })
 ): Promise<RunningPeer> {
-  const parsed = configurationSchema.parse({ http: 'off', ...configuration, root: 'given as bytes' })
+  const parsed = configurationSchema.parse({ http: 'off', sandbox: 'auto', ...configuration, root: 'given as bytes' })
   return await startPeer({ ...parsed, rootBytes, log, ...(hasProcesses !== true && { host: new InlineHost() }) })
 }
 

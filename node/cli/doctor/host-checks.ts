@@ -215,6 +215,6 @@ function syncTimes(probe: string): number[] {
 async function checkSandbox(): Promise<Finding> {
   const sandbox = await trySandbox()
   if (sandbox.bwrap !== null) return good('sandbox', 'bubblewrap works here')
-  const text = `${sandbox.reason}: upgrade code has all the permissions of the account that the peer runs as`
+  const text = `${sandbox.reason}: a peer installs no version, unless --sandbox auto gives upgrade code all of its permissions`
   return poor('sandbox', text, sandbox.fix)
 }

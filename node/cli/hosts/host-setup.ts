@@ -6,7 +6,7 @@ import { isIP } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { isLater } from '../../../src/trust/ticket.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -362,10 +362,15 @@ export class HostSetup {
 
   /** Notes a sandbox that does not work. The peer has tried bubblewrap itself, under the restrictions of its unit. */
   checkSandbox(host: FleetHost, { configuration }: HostState, { unconfined }: Status): void {
-    if (unconfined != null && configuration!.sandbox !== 'none')
-      this.notes.push(
-        `${host.name} runs upgrade code without a sandbox, because ${unconfined.reason}; ${unconfined.fix}; then restart the peer`
-      )
+    const { sandbox } = configuration!
+    if (unconfined === null || sandbox === 'none') return
+    const repair = `because ${unconfined.reason}; ${unconfined.fix}; then restart the peer`
+    const waiver = formatCommand(upstart`host set ${host.name} sandbox=auto`)
+    this.notes.push(
+      sandbox === null
+        ? `${host.name} installs no version, ${repair}. To run code without a sandbox instead: ${waiver}`
+        : `${host.name} runs upgrade code without a sandbox, ${repair}`
+    )
   }
 
   /** Returns the status of the peer on the given host, or a refusal that explains why the peer does not respond. */

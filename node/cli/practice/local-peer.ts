@@ -16,6 +16,7 @@ import { PRACTICE_SECRETS } from '../../library/program/host-variables.ts'
 import { readConfiguration } from '../../peer/config/configuration-loader.ts'
 import type { Configuration } from '../../peer/config/settings.ts'
 import { SPEED_VARIABLE } from '../../peer/config/test-speed.ts'
+import { withToken } from '../../peer/dashboard/tokens.ts'
 
 const POLL_MS = 50
 const START_MS = 120_000
@@ -42,6 +43,7 @@ async function identify(pid: number): Promise<string | null> {
 interface Greeting {
   addresses: string[]
   http: string | null
+  httpToken?: string
 }
 
 /** Returns a port of the loopback interface if it is still free, and otherwise 0, with which the peer chooses one. */
@@ -121,8 +123,11 @@ export class LocalPeer {
     )
     env[PRACTICE_SECRETS] = resolve(this.secrets)
     const ports = await this.#choosePorts(settings)
-    const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
-    const args = [program, ...files, ...ports, ...flags]
+    // The output has the dashboard's token, and the log quotes the services.
+    const outputs = [openSync(this.#output, 'w', 0o600), openSync(this.log, 'a', 0o600)]
+    // A practice fleet runs the user's own code, so it works without bubblewrap too.
+    const sandbox = settings.sandbox === null ? ['--sandbox', 'auto'] : []
+    const args = [program, ...files, ...ports, ...sandbox, ...flags]
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
     child.unref()
     for (const descriptor of outputs) closeSync(descriptor)
@@ -146,7 +151,8 @@ export class LocalPeer {
 
   /** Returns the URL of the dashboard that the peer has printed, or null if it has none. */
   readDashboard(): string | null {
-    return this.#readGreeting()?.http ?? null
+    const greeting = this.#readGreeting()
+    return withToken(greeting?.http ?? null, greeting?.httpToken)
   }
 
   /** Waits until the running peer has printed its address. */

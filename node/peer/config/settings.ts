@@ -209,10 +209,16 @@ export const configurationSchema = z.strictObject({
     about:
       'ticket that admits this peer to a private fleet, created by "upstart admit"; the file is reloaded when it changes'
   }),
-  sandbox: z.enum(['auto', 'bwrap', 'none'], 'must be auto, bwrap or none').default('auto').register(fieldHelp, {
-    value: 'auto|bwrap|none',
-    about: 'how hosted processes are confined; auto uses bwrap if the host supports it'
-  }),
+  sandbox: z
+    .enum(['auto', 'bwrap', 'none'], 'must be auto, bwrap or none')
+    .nullable()
+    .default(null)
+    .register(fieldHelp, {
+      value: 'auto|bwrap|none',
+      about:
+        'how hosted processes are confined; if bubblewrap does not work, auto runs code unconfined, and bwrap refuses to start',
+      otherwise: 'bubblewrap; without it, the peer keeps serving but installs no version'
+    }),
   allow: listOf(
     z
       .string()

@@ -16,6 +16,7 @@ import { RELEASE } from '../../base/startup/package.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
+import { describeSandboxFault } from '../processes/sandbox.ts'
 import { EventLoop, type Upcalls } from './event-loop.ts'
 import { contactsOf } from './joining/joining.ts'
 import { PeerChanges } from './peer-changes.ts'
@@ -74,6 +75,7 @@ export function peerInit({ options, snapshot, network, key, entitlement, sandbox
     // A rehearsal starts processes of its own, which a host that was passed in may not expect.
     ...(options.host !== undefined && { rehearses: false }),
     ...(sandbox.bwrap === null ? {} : { allowed: options.allow }),
+    sandboxFault: describeSandboxFault(options.sandbox, sandbox),
     bootstrap: contactsOf(options.bootstrap),
     ...(uploadHours === null ? {} : { uploadHours: uploadHoursOf(uploadHours) }),
     seed,

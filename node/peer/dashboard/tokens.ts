@@ -51,6 +51,7 @@ export const withToken = (url: string | null, token: string | undefined): string
   token !== undefined && url?.startsWith('http://') === true ? `${url}?token=${token}` : url
 
 function isSame(given: string, expected: string): boolean {
-  const [one, other] = [Buffer.from(given), Buffer.from(expected)]
+  const one = Buffer.from(given)
+  const other = Buffer.from(expected)
   return one.length === other.length && timingSafeEqual(one, other)
 }

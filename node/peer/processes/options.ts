@@ -1,5 +1,6 @@
 /** The options of a host. The process host uses all of them, and the inline host ignores the options that do not apply to it. */
 
+import type { SandboxSetting } from './sandbox.ts'
 import type { VolumeSource } from './volumes/volume-source.ts'
 
 const MIB = 1024 * 1024
@@ -13,7 +14,7 @@ export const HOST_DEFAULTS = {
   /** Whether failed calls are logged with their argument values rather than only with their types and sizes. */
   logArguments: false,
   /** How hosted processes are sandboxed. `auto` uses bubblewrap if it works on this host. */
-  sandbox: 'auto' as 'none' | 'bwrap' | 'auto',
+  sandbox: 'auto' as SandboxSetting,
   /** The extra access that sandboxed code is granted if its upgrade declares the need: `network`, or absolute paths. */
   allowed: [] as readonly string[],
   /**

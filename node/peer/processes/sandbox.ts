@@ -27,6 +27,9 @@ export interface CommandLine {
   args: string[]
 }
 
+/** The setting `--sandbox`, which is null unless the operator has chosen. */
+export type SandboxSetting = 'none' | 'bwrap' | 'auto' | null
+
 /** The sandbox available on this host: either the path of bubblewrap, or the reason why it cannot be used and how to fix that. */
 export type Sandbox =
   | { bwrap: string; keepsHostName?: true }
@@ -64,18 +67,24 @@ const withoutCapabilities = new Set<string>()
  * Node in bubblewrap once as a test.
  * @throws Refusal `Usage` if the setting is `bwrap` and bubblewrap does not work
  */
-export async function resolveSandbox(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {
+export async function resolveSandbox(setting: SandboxSetting): Promise<Sandbox> {
   if (setting === 'none')
     return {
       bwrap: null,
       isInstalled: false,
       reason: '--sandbox none',
-      fix: 'use --sandbox auto, which is the default'
+      fix: 'remove that setting'
     }
   const sandbox = await trySandbox()
   if (setting === 'bwrap' && sandbox.bwrap === null)
     throw new Refusal('Usage', `--sandbox bwrap: ${sandbox.reason}`, { fix: sandbox.fix })
   return sandbox
+}
+
+/** Returns why the peer may run no new code, or undefined if it has a sandbox or the operator has waived it (SPEC H9). */
+export function describeSandboxFault(setting: SandboxSetting, sandbox: Sandbox): string | undefined {
+  if (setting !== null || sandbox.bwrap !== null) return undefined
+  return `this peer installs no version without a sandbox, and ${sandbox.reason}`
 }
 
 export function trySandbox(): Promise<Sandbox> {

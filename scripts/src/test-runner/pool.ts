@@ -4,9 +4,12 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { freemem, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { LOADING } from '../../../node/base/startup/loading.ts'
+import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
 import { type Exit, MochaProcess } from './mocha-process.ts'
 import { emptyResult, type FileResult } from './reporter.ts'
 import { Spare } from './spare.ts'
+
+const SANDBOX = await trySandbox()
 
 /** The work of one mocha process. */
 export interface Batch {
@@ -163,6 +166,8 @@ export class Pool {
         UPSTART_TEST_PACKED: this.#directory,
         // Most tests that deploy are not about the check. Those that are pass --effort.
         UPSTART_EFFORT: 'short',
+        // The peers of the tests must install versions on a machine without a sandbox too.
+        ...(SANDBOX.bwrap === null && { UPSTART_PEER_SANDBOX: 'auto' }),
         // Loading unbundled libraries would take half of the remaining startup time, so use the bundled libraries.
         NODE_OPTIONS: [process.env['NODE_OPTIONS'], ...LOADING].join(' ')
       },

@@ -295,11 +295,12 @@ function refusedPermission(target: LineageVersion, allowed: readonly string[] | 
   return `version ${target.version} needs ${what}, which this peer does not allow; run "${formatCommand(grant)}", or restart the peer with ${flags}`
 }
 
-/** Returns what the operator of this host has to provide before it can run a version (SPEC H11, Y70). */
+/** Returns what the operator of this host has to provide before it can run a version (SPEC H9, H11, Y70). */
 export function findUnmetNeed(
   target: LineageVersion,
-  { allowed, lacks }: Pick<PeerContext, 'allowed' | 'lacks'>
+  { allowed, lacks, sandboxFault }: Pick<PeerContext, 'allowed' | 'lacks' | 'sandboxFault'>
 ): Reason | undefined {
+  if (sandboxFault !== undefined) return { kind: 'provision', sentence: sandboxFault }
   const refused = refusedPermission(target, allowed)
   if (refused !== undefined) return { kind: 'allow', sentence: refused }
   const lack = lacks?.[target.entry.hash]

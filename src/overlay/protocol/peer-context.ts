@@ -74,6 +74,8 @@ export class PeerContext {
   labels: Readonly<Record<string, string>>
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed: readonly string[] | undefined
+  /** Why the peer may run no new code (H9). */
+  readonly sandboxFault?: string | undefined
   /** What this host lacks for each release, by the hash of its entry (Y70). */
   lacks?: Readonly<Record<string, string>>
   /** It is created by the first document with an unknown field, because most peers never see one. */
@@ -103,6 +105,7 @@ export class PeerContext {
     this.addresses = init.addresses
     this.labels = init.labels
     this.allowed = init.allowed
+    this.sandboxFault = init.sandboxFault
     this.annex = init.annex ?? NO_FIELDS
   }
 

@@ -128,7 +128,7 @@ export class Demonstration {
     this.#enter('peers', () => `${started} of ${peers}`)
     const flags = chaos === null ? [] : ['--log-level', 'debug']
     await this.daemons.spawnAll(
-      namedPeers(peers).map((one) => ({ ...one, flags: [...flags, '--name', one.name] })),
+      namedPeers(peers).map((one) => ({ ...one, flags: [...flags, '--sandbox', 'auto', '--name', one.name] })),
       () => {
         started += 1
       }

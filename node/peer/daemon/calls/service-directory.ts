@@ -140,10 +140,11 @@ export function versionsOf(peer: PeerQueries, className: string, version: number
  * version can forbid callers to run them (SPEC G2, R6).
  */
 export function mayHostForCaller(
-  { statements }: PeerQueries,
+  { statements, sandboxFault }: PeerQueries,
   versions: readonly LineageVersion[],
   version: number
 ): boolean {
+  if (sandboxFault !== undefined) return false
   const retirements = versions.filter((one) => one.version >= version).map((one) => statements.retired(one.entry.hash))
   return retirements.every((one) => one?.body.what !== 'retire' || one.body.callers)
 }

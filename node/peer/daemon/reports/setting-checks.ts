@@ -17,7 +17,7 @@ import { findProgram } from '../../../base/os/processes.ts'
 import { locateSecrets } from '../../../library/program/host-variables.ts'
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
-import type { Sandbox } from '../../processes/sandbox.ts'
+import { describeSandboxFault, type Sandbox, type SandboxSetting } from '../../processes/sandbox.ts'
 import { signRoster } from '../../status/remedies/peer-remedies.ts'
 import { adviseAllowing } from '../../status/remedies/permission-remedies.ts'
 import { isRemoved } from '../calls/service-directory.ts'
@@ -49,11 +49,18 @@ export function classProblems(core: PeerQueries, source: string, classes: readon
     .map((name) => ({ source, value: name, grade: 'bad', ...unknownClass(core, name) }))
 }
 
-/** Reports a sandbox that does not work, but only if bubblewrap is installed, since the operator then expects confinement. */
-export function sandboxProblems(source: string, value: string, sandbox: Sandbox): Problem[] {
-  if (sandbox.bwrap !== null || !sandbox.isInstalled) return []
+/** Reports a missing sandbox. With `auto`, only an installed bubblewrap makes the operator expect one. */
+export function sandboxProblems(source: string, setting: SandboxSetting, sandbox: Sandbox): Problem[] {
+  if (sandbox.bwrap !== null) return []
+  const repair = `${sandbox.fix}, and restart the peer`
+  const refusal = describeSandboxFault(setting, sandbox)
+  if (refusal !== undefined) {
+    const fix = `${repair}. To run code with all permissions of the peer instead, set --sandbox auto`
+    const fault = { kind: 'setting', fields: { awaitsSandbox: true } }
+    return [{ source, value: '', grade: 'poor', cause: refusal, fix, fault }]
+  }
   const cause = `upgrade code is not confined, since ${sandbox.reason}`
-  return [{ source, value, grade: 'poor', cause, fix: `${sandbox.fix}, and restart the peer` }]
+  return sandbox.isInstalled ? [{ source, value: 'auto', grade: 'poor', cause, fix: repair }] : []
 }
 
 /** @param listeners the values of `--gateway` or `--proxy` */

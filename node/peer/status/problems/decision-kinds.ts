@@ -17,7 +17,7 @@ import {
   seeOutput,
   signRoster
 } from '../remedies/peer-remedies.ts'
-import { adviseAllowing } from '../remedies/permission-remedies.ts'
+import { adviseAllowing, adviseOnSandbox, awaitsSandbox } from '../remedies/permission-remedies.ts'
 import { adviseSending, findSecretsFile } from '../remedies/secrets-remedies.ts'
 import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
 import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
@@ -194,6 +194,9 @@ export const DECISION_KINDS = {
       const host = peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST
       // If a host withholds a permission, the schedule is not the problem.
       if (wait === 'allow') return placeOn(adviseOnWithheld(status, subject.version!, peers, detail), host)
+      const unconfined = status.peers.filter((one) => awaitsSandbox(one) && peers.includes(one.peer))
+      if (wait === 'provision' && unconfined.length > 0)
+        return placeOn(adviseOnSandbox(unconfined.map(({ peer }) => peerArgument(status, peer))), host)
       const remedy = placeOn(remedyForHold(wait, group, status), host)
       if (wait === 'provision') return adviseProviding(remedy, status, subject.version!, peers, detail)
       return [...remedy, replaceVersion(status, subject.version!, 'if its schedule is wrong')]

@@ -195,7 +195,11 @@ export const HOST_KINDS = {
   setting: reportedKind({
     title: 'a setting does not work',
     concern: ({ facts }) => (facts.isTicket === true ? 'ticket' : 'setting'),
-    facts: z.object({ isTicket: z.boolean().optional(), group: wordSchema.optional() }),
+    facts: z.object({
+      isTicket: z.boolean().optional(),
+      awaitsSandbox: z.boolean().optional(),
+      group: wordSchema.optional()
+    }),
     publicCause: ({ isTicket, group }) =>
       isTicket === true ? 'its ticket' : group === undefined ? undefined : 'its group',
     remedy: ({ facts: { group } }) =>

@@ -206,7 +206,7 @@ export class FutureSimulationObjects {
   *#ahead(current: { version: number; entry: string }): Generator<LineageVersion> {
     const { host, state } = this.#owner
     const { schema } = host.log
-    if (host.log.at(current.version)?.hash !== current.entry) return
+    if (host.log.at(current.version)?.hash !== current.entry || host.context.sandboxFault !== undefined) return
     for (let below = current.version; ; ) {
       const one = schema.next(state.object, below)
       if (one === undefined || one.upgrade.future === null) return

@@ -57,6 +57,7 @@ export class CustomSchedules {
   }
 
   #canRun({ manifest }: Entry): boolean {
+    if (this.#context.sandboxFault !== undefined) return false
     return this.#pending === undefined && this.#pieces.isReady(manifest.bundle.sha256)
   }
 

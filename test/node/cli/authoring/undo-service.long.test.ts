@@ -43,7 +43,14 @@ describe('the rollback of a published service', function () {
     await upstart('root new --open --root me.pub --sign me')
     await startService()
     const proxy = [`Blog@1=127.0.0.1:${port}`, `Blog@2=127.0.0.1:${newPort}`]
-    peer = await createPeer({ data: at('p'), root: at('root.json'), http: 'off', adopt: ['Blog'], proxy })
+    peer = await createPeer({
+      data: at('p'),
+      root: at('root.json'),
+      http: 'off',
+      sandbox: 'auto',
+      adopt: ['Blog'],
+      proxy
+    })
     Object.assign(process.env, { UPSTART_ROOT: 'root.json', UPSTART_PEER: peer.addresses()[0]! })
   })
   after(async () => {

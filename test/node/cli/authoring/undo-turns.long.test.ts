@@ -38,7 +38,7 @@ describe('the rollback of a version with its own scheduling function', function 
     for (const name of ['operator', 'author']) await upstart(`keygen ${name}`)
     await upstart('root new --open --root operator.pub --release author.pub --operator operator.pub --sign operator')
     const root = await readFile(join(directory, 'root.json'))
-    a = await createPeer({ data: join(directory, 'a'), name: 'a', group: 'g', http: 'off', root })
+    a = await createPeer({ data: join(directory, 'a'), name: 'a', group: 'g', http: 'off', sandbox: 'auto', root })
     b = await startHere(
       { data: join(directory, 'b'), name: 'b', group: 'g', sandbox: 'none', bootstrap: a.addresses() },
       root
