@@ -88,6 +88,8 @@ function listRanges(
   return ranges
 }
 
+type Tree = { name: string; rootpage: number }
+
 export interface ChangedRowsInit {
   /** A connection to the earlier database. */
   database: DatabaseSync
@@ -99,12 +101,13 @@ export interface ChangedRowsInit {
 /** The methods throw if the earlier database is damaged. */
 export class ChangedRows {
   readonly #init: ChangedRowsInit
-  /** The roots of the trees in which an overflow page has changed. */
-  readonly #overflowing: ReadonlySet<number>
+  /** The changed overflow pages whose tree is not known yet, and the trees that have not been searched for them. */
+  #search: { pages: Set<number>; trees: Tree[] } | undefined
+  /** The roots of the trees in which such a page was found. */
+  readonly #overflowing = new Set<number>()
 
   constructor(init: ChangedRowsInit) {
     this.#init = init
-    this.#overflowing = this.#findOverflowing()
   }
 
   /**
@@ -112,32 +115,34 @@ export class ChangedRows {
    * @param root the root page of a table in both databases
    */
   of(root: number): { before: RowidRange[]; after: RowidRange[] } | undefined {
-    if (this.#overflowing.has(root)) return undefined
     const { before, after, changed } = this.#init
     const rows = { before: listRanges(root, before, after, changed), after: listRanges(root, after, before, changed) }
     const isAll = [...rows.before, ...rows.after].some(([first, last]) => first === null && last === null)
-    return isAll ? undefined : rows
+    return isAll || this.#hasChangedOverflow(root) ? undefined : rows
   }
 
-  /** An overflow page does not name its tree. The trees are searched for it, and the search usually ends before the large ones. */
-  #findOverflowing(): Set<number> {
-    const { database, before } = this.#init
-    const sought = this.#listChangedOverflowPages()
-    const roots = new Set<number>()
-    if (sought.size === 0) return roots
-    const query = "SELECT name, rootpage FROM sqlite_schema WHERE rootpage > 0 UNION SELECT 'sqlite_schema', 1"
-    const trees = (database.prepare(query).all() as { name: string; rootpage: number }[]).map(({ name, rootpage }) => ({
-      name,
-      rootpage,
-      height: heightOf(before, rootpage),
-      width: listChildren(before.read(rootpage)).length
-    }))
-    const pages = database.prepare('SELECT pageno FROM dbstat WHERE name = ?')
-    for (const { name, rootpage } of trees.sort((a, b) => a.height - b.height || a.width - b.width)) {
-      if (sought.size === 0) break
-      for (const { pageno } of pages.iterate(name)) if (sought.delete(Number(pageno))) roots.add(rootpage)
+  /** An overflow page does not name its tree. The small trees are searched first, and usually account for all such pages. */
+  #hasChangedOverflow(root: number): boolean {
+    this.#search ??= { pages: this.#listChangedOverflowPages(), trees: this.#listTrees() }
+    const { pages, trees } = this.#search
+    while (pages.size > 0 && trees.some(({ rootpage }) => rootpage === root)) {
+      const { name, rootpage } = trees.shift()!
+      for (const { pageno } of this.#init.database.prepare('SELECT pageno FROM dbstat WHERE name = ?').iterate(name))
+        if (pages.delete(Number(pageno))) this.#overflowing.add(rootpage)
     }
-    return roots
+    return this.#overflowing.has(root)
+  }
+
+  /** The smallest come first. */
+  #listTrees(): Tree[] {
+    const { database, before } = this.#init
+    const query = "SELECT name, rootpage FROM sqlite_schema WHERE rootpage > 0 UNION SELECT 'sqlite_schema', 1"
+    const trees = (database.prepare(query).all() as Tree[]).map((tree) => ({
+      ...tree,
+      height: heightOf(before, tree.rootpage),
+      width: listChildren(before.read(tree.rootpage)).length
+    }))
+    return trees.sort((a, b) => a.height - b.height || a.width - b.width)
   }
 
   #listChangedOverflowPages(): Set<number> {
