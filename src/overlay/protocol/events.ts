@@ -352,6 +352,8 @@ export type Event =
       lists?: RehearsalLists
       /** Replaces the result of a rehearsal that lacked the rollback, and did not find the data unchanged. */
       needsRollback?: true
+      /** Replaces the result of a comparison during which another process has used the old state, and says which (Y41). */
+      outdated?: string
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }

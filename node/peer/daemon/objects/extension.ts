@@ -9,7 +9,7 @@
  *     warm        beforeWarm → beforeCopy → completePlan, planTransform → mayOverlap → isStateInUse → windDown
  *     drain       beforeStop → explainStop → afterDrain
  *     transform   stopWriters → checkOldState → beforeTransform → afterTransform
- *     prove       beforeCommit
+ *     prove       beforeCommit → (afterComparison, if that has taken long)
  *     overlap     overlap, which takes the place of drain, transform and prove
  *     serve       onServing → (onReplaced, after an overlap)
  *     abandon     onInterrupted → onAbandoned → onServing
@@ -122,6 +122,8 @@ interface UpgradeMoments {
    * that keeps its process, and a rollback to the running code.
    */
   beforeCommit(upgrade: AttemptId, process: ObjectProcess | undefined): Promise<void>
+  /** The comparison of the data has delayed the commit. Throws if the old state has been written since `beforeCommit`. */
+  afterComparison(object: string): Promise<void>
   /**
    * Proves the new version while the old one serves. The core commits unless this declines or throws.
    * @param serving returns the process that serves, which changes if the old version crashes

@@ -269,6 +269,10 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.running
   }
 
+  async afterComparison(object: string): Promise<void> {
+    await this.#extension?.afterComparison(object)
+  }
+
   /** Returns the process of the version that is being installed. */
   proving(object: string): ObjectProcess | undefined {
     return this.#hosted(object).next?.process

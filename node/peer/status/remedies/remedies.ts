@@ -137,7 +137,7 @@ export function remedyForFinding(status: Status, version: number, peer: string):
   const accept = offerAcceptance(status, version)
   return isOnlyIncomplete(status, version)
     ? [...advise('inspect', 'see the cause', details), ...retry, ...accept, ...leave]
-    : [...advise('inspect', 'see examples', details), ...leave, ...retry, ...accept]
+    : [...advise('inspect', 'see examples', details), ...leave, ...accept, ...retry]
 }
 
 export const remedyForPause = (pause: Pick<PauseStatus, 'hash' | 'of' | 'note'>): Remedy =>

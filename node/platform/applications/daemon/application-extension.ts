@@ -143,6 +143,10 @@ export class ApplicationExtension implements ObjectExtension {
     await this.#init.stateUsers.checkUnchanged(object)
   }
 
+  afterComparison(object: string): Promise<void> {
+    return this.#init.stateUsers.checkUnchanged(object)
+  }
+
   overlap(
     object: string,
     attempt: OverlappingAttempt,

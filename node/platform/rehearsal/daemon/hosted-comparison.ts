@@ -41,6 +41,7 @@ export class HostedComparison implements AsyncDisposable {
   readonly #after: string
   readonly #comparison: RealComparison
   readonly #mask: (text: string) => string
+  #warmed: Promise<void> | undefined
   #recurring: RehearsalReport['ownChanges']
 
   static async open(peer: RehearsingPeer, order: ComparisonOrder): Promise<HostedComparison> {
@@ -87,8 +88,10 @@ export class HostedComparison implements AsyncDisposable {
     return AbortSignal.any([signal, AbortSignal.timeout(this.#limitMs)])
   }
 
-  async warm(): Promise<void> {
-    await this.#comparison.warm()
+  /** An attempt that has gone back to waiting is warmed again. */
+  warm(): Promise<void> {
+    this.#warmed ??= this.#comparison.warm()
+    return this.#warmed
   }
 
   async compare(followsControl: boolean, cancelled: AbortSignal): Promise<Rehearsed> {

@@ -28,12 +28,15 @@ import type { RehearsalDetails, Rehearsed } from './results.ts'
 const TRY_AGAIN_MS = 5_000
 /** Each change of the annex is sent to all peers, so a rehearsal publishes its steps only once it has run for this long. */
 const QUIET_MS = 3_000
+/** After a longer comparison, the search for other writers of the old state is repeated (SPEC Y41). It takes a part of this time. */
+const BRIEF_COMPARISON_MS = 250
 /** How often the host is searched for the programs of PostgreSQL. */
 const SEARCH_MS = 10_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
 type RunRequest = Extract<Requested['request'], { step: 'run' }>
-type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists' | 'needsRollback'>
+type CompareRequest = Extract<Requested['request'], { step: 'compare' }>
+type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists' | 'needsRollback' | 'outdated'>
 
 /** Runs one rehearsal at a time, and keeps the details of each object's last rehearsal in memory. */
 export class RehearsalService {
@@ -93,11 +96,9 @@ export class RehearsalService {
     const { signal } = cancelled
     this.#pending.set(number, cancelled)
     if (request.step === 'read') void this.#respond(effect, signal, () => this.#readWish(effect))
-    else if (request.step === 'compare') {
-      this.#init.logs.objects.info({ object: effect.object }, 'comparing the migrated data with the old data')
-      void this.#respond(effect, signal, () => this.#report(this.comparisons.compare(effect, request, signal), signal))
-    } else if (request.step === 'control')
-      void this.#respond(effect, signal, () => this.#report(this.comparisons.control(effect.object, signal), signal))
+    else if (request.step === 'compare')
+      void this.#respond(effect, signal, () => this.#compare(effect, request, signal))
+    else if (request.step === 'control') void this.#respond(effect, signal, () => this.#control(effect, signal))
     else {
       const run = () => this.#rehearse(effect, request, signal)
       this.#queue = this.#queue.then(() => this.#respond(effect, signal, run))
@@ -215,8 +216,22 @@ export class RehearsalService {
     return { result, lists }
   }
 
-  async #report(comparison: Promise<Rehearsed | undefined>, signal: AbortSignal): Promise<Response> {
-    const compared = await comparison
+  async #compare(effect: Requested, request: CompareRequest, signal: AbortSignal): Promise<Response> {
+    const { object } = effect
+    const { objects, logs } = this.#init
+    logs.objects.info({ object }, 'comparing the migrated data with the old data')
+    const begun = performance.now()
+    const compared = await this.comparisons.compare(effect, request, signal)
+    const isLate = performance.now() - begun > BRIEF_COMPARISON_MS && !signal.aborted
+    const outdated = isLate ? await objects.afterComparison(object).catch(errorMessage) : undefined
+    return outdated === undefined ? await this.#report(compared, signal) : { outdated }
+  }
+
+  async #control({ object }: Requested, signal: AbortSignal): Promise<Response> {
+    return await this.#report(await this.comparisons.control(object, signal), signal)
+  }
+
+  async #report(compared: Rehearsed | undefined, signal: AbortSignal): Promise<Response> {
     if (compared === undefined || signal.aborted) return {}
     const { result, lists, details } = compared
     const rehearsed = this.#details.get(details.object)

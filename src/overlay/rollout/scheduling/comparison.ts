@@ -39,6 +39,11 @@ export class Comparison {
     return this.#last?.attempt === attempt ? this.#last.verdict : undefined
   }
 
+  /** The new state may lack a write, whatever the comparison has found. The next attempt waits until the data is no longer in use. */
+  onOutdated(attempt: number, reason: string): void {
+    this.#last = { attempt, verdict: { step: 'return', reason } }
+  }
+
   /** @param open the findings of the result that no operator has accepted */
   onCompared(attempt: number, compared: StoredResult | undefined, open: readonly HaltingFinding[]) {
     const hasLoss = open.some(isLoss)

@@ -135,7 +135,8 @@ export class Rehearsals {
     const plan = this.#planFor(state.object, hash)
     if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
     this.#cancelNeedless(state, plan)
-    if (plan.pending !== undefined) return { reason: plan.comparison ? READING : REHEARSING, inMs: undefined }
+    if (plan.pending !== undefined)
+      return { reason: plan.pending.request.step === 'run' ? REHEARSING : READING, inMs: undefined }
     const obstacle = this.#findObstacle(state, hash)
     if (obstacle !== undefined) return { reason: { kind: 'comparison', sentence: obstacle }, inMs: undefined }
     const { rehearsal } = this.#protect(state, hash, plan.wish)
@@ -234,7 +235,8 @@ export class Rehearsals {
     if (!this.mayCompare(state)) return { step: 'commit' }
     // After a restart of the peer, an attempt continues without having passed `awaited`.
     const current = this.#planFor(state.object, entry)
-    const compare = { step: 'compare', attempt, followsControl: current.comparison?.isUndecided === true } as const
+    current.comparison ??= new Comparison()
+    const compare = { step: 'compare', attempt, followsControl: current.comparison.isUndecided } as const
     this.#ask(state.object, current, current.wish === undefined ? { step: 'read' } : compare, READING)
     return { step: 'wait' }
   }
@@ -342,7 +344,10 @@ export class Rehearsals {
     return request.step === 'read' || comparesData
   }
 
-  onEvent(owner: RehearsedObject, { number, wish, result, lists, needsRollback }: EventOf<'rehearsal'>): void {
+  onEvent(
+    owner: RehearsedObject,
+    { number, wish, result, lists, needsRollback, outdated }: EventOf<'rehearsal'>
+  ): void {
     const { object, phase } = owner.state
     const ofRun = this.#ofRuns.get(object)
     if (ofRun?.number === number && result !== undefined) {
@@ -356,6 +361,8 @@ export class Rehearsals {
     const stored = result && { entry: plan.entry, retries, result, ...(lists && { lists }) }
     plan.pending = undefined
     if (request.step === 'read') plan.wish = wish ?? null
+    else if (request.step === 'compare' && outdated !== undefined)
+      plan.comparison!.onOutdated(request.attempt, outdated)
     else if (request.step !== 'run') this.#onCompared(owner, plan, request, stored)
     else if (needsRollback) plan.needsRollback = true
     else if (phase.name === 'waiting' && phase.entry === plan.entry) this.#recordRehearsal(owner, stored!)
@@ -364,12 +371,12 @@ export class Rehearsals {
   #onCompared(owner: RehearsedObject, plan: Plan, request: Request, stored: StoredResult | undefined): void {
     const { state } = owner
     const open = stored === undefined ? [] : sortOut(this.#accepted, state, stored).open
-    plan.comparison ??= new Comparison()
+    const comparison = plan.comparison!
     const final =
       request.step === 'compare'
-        ? plan.comparison.onCompared(request.attempt, stored, open)
-        : plan.comparison.onControlled(stored, open)
-    if (plan.comparison.needsControl) this.#ask(state.object, plan, { step: 'control' }, READING)
+        ? comparison.onCompared(request.attempt, stored, open)
+        : comparison.onControlled(stored, open)
+    if (comparison.needsControl) this.#ask(state.object, plan, { step: 'control' }, READING)
     if (final !== undefined) this.#record(owner, { ...state, comparison: final }, final)
   }
 

@@ -96,7 +96,7 @@ describe('L55: every host protects its own data', function () {
     await site.until('b has halted', ({ peers }) => peers.some(({ objects }) => objects['Notes']!.failed.length > 0))
     await untilVersions(4, 3)
     const said = await site.upstart('wait 4', 3)
-    assert.match(said, /table notes: 1 of 3 rows went missing.*corrected the data on b.*Notes:lost:table:notes /s)
+    assert.match(said, /table notes: 1 of 3 rows went missing.*Notes:lost:table:notes .*corrected the data on b/s)
     assert.doesNotMatch(said, /sessions/)
     assert.deepEqual(await countNotes(), [2, 3])
   })

@@ -109,6 +109,17 @@ describe('L55: a host that compares its real data', () => {
     assert.deepEqual([peer.pending, peer.published?.findings], [[], [SESSIONS.text]])
   })
 
+  it('Y41: does not commit, and blames nothing, if another process has used the old state meanwhile', () => {
+    const { peer } = beginComparison()
+    peer.step({
+      type: 'rehearsal',
+      object: OBJECT,
+      number: peer.asked.shift()!.number,
+      outdated: 'sqlite3 has written'
+    })
+    assert.deepEqual([peer.pending, peer.shown.version, peer.shown.failed], [['abandon'], 1, []])
+  })
+
   it('lets a loss stand if the old version does not start', () => {
     const { peer } = beginComparison()
     peer.compared(ROWS)
