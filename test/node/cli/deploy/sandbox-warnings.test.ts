@@ -13,8 +13,8 @@ function warn(host: object, release: object = {}): string {
 
 describe('L55: the warning of "deploy" about hosts without a sandbox', () => {
   it('promises a comparison only where one will run', () => {
-    assert.match(warn({}), /is compared while requests wait.*bubblewrap/)
-    assert.doesNotMatch(warn({}, { application: { data: [] } }), /is compared/)
+    assert.match(warn({}), /data is still compared.*bubblewrap/)
+    assert.doesNotMatch(warn({}, { application: { data: [] } }), /compared/)
   })
 
   it('leaves out the hosts and the releases that lose no check', () => {
