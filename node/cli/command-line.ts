@@ -9,7 +9,7 @@ import type { Credentials } from '../client.ts'
 import { plainVariables } from '../peer/config/environment.ts'
 import { applyTestSpeed } from '../peer/config/test-speed.ts'
 import { takePassphrase } from '../peer/keys/passphrase.ts'
-import { ArgumentOption, addCommand, definitionOf } from './command.ts'
+import { ArgumentOption, addCommand } from './command.ts'
 import { CHAPTERS, GROUPS } from './command-list.ts'
 import {
   Exit,
@@ -225,8 +225,8 @@ function checkArgument(command: Command, flag: string, value: string, isRepeated
 }
 
 /**
- * Rewrites a command line to the spelling that the commands declare (SPEC C82). Former flags become the present ones, and an
- * `ArgumentOption` becomes the first argument. The values of options and the words after `--` stay as they are.
+ * Rewrites a command line to the spelling that the commands declare (SPEC C82). An `ArgumentOption` becomes the first
+ * argument. The values of options and the words after `--` stay as they are.
  */
 export function respell(program: Command, args: readonly string[]): string[] {
   const rest = [...args]
@@ -242,12 +242,11 @@ export function respell(program: Command, args: readonly string[]): string[] {
       argumentsAt = words.push(command.name())
       continue
     }
-    const [, written, value] = /^(-[^=]+)(?:=(.*))?$/s.exec(word) ?? []
-    if (written === undefined) {
+    const [, flag, value] = /^(-[^=]+)(?:=(.*))?$/s.exec(word) ?? []
+    if (flag === undefined) {
       words.push(word)
       continue
     }
-    const flag = definitionOf(command)?.formerFlags?.[written] ?? written
     const known = [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
     if (known instanceof ArgumentOption)
       moved.push(checkArgument(command, flag, value ?? rest.shift() ?? '', moved.length > 0))

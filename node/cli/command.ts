@@ -21,8 +21,6 @@ export interface Invocation {
 export interface CommandDefinition<Options = never> {
   /** The words that select the command, such as `pack` or `root new`. */
   name: string
-  /** Maps the flags of earlier releases, which still work, to the present ones. */
-  formerFlags?: Readonly<Record<string, string>>
   /** A short description for the list of all commands. */
   summary: string
   description: string

@@ -211,7 +211,6 @@ const FORCE = ['--force', 'sign the pause even if no known peer has the label or
 
 export const pauseCommand = defineStatement<PauseOptions>({
   name: 'pause',
-  formerFlags: { '--node': '--host', '--class': '--service' },
   isPause: true,
   summary: 'stop peers from starting upgrades',
   description: 'keep peers from starting an upgrade until the pause is lifted',

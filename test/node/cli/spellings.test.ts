@@ -46,7 +46,7 @@ describe('the spellings that users are shown (SPEC C82)', () => {
     )
     const found = files.flatMap((path) => {
       const lines = readFileSync(join(ROOT, path), 'utf8').split('\n')
-      return lines.filter((line) => FORMER.test(line) && !line.startsWith('  formerFlags: ')).map(() => path)
+      return lines.filter((line) => FORMER.test(line)).map(() => path)
     })
     assert.deepEqual(found, [])
   })
