@@ -1,9 +1,8 @@
 /** Compares the files of two states, other than their SQLite databases. */
-import { fstatSync, readFileSync, statSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { getOrInsert } from '../../../../src/caches.ts'
-import { partsOf, readPart, sha256OfFile } from '../../../base/files/file-contents.ts'
-import { HeldFile } from '../../../base/files/held-directory.ts'
+import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
 import type { Outcome } from '../coverage.ts'
 import { CONTENT } from '../responses/fields.ts'
@@ -16,10 +15,8 @@ import {
   UNREADABLE_DATABASE
 } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
+import { describeLostRecords, hasRecords } from './record-files.ts'
 import { Tally } from './tally.ts'
-
-/** In these formats, a line is a record. */
-const RECORDS = /\.(csv|tsv|jsonl|ndjson)$/i
 
 const pathOf = ({ directory }: Inventory, file: string): string => join(objectFiles(directory), file)
 
@@ -32,20 +29,6 @@ function sizeOf(state: Inventory, file: string): number | undefined {
 const isEmpty = (path: string): boolean => statSync(path).size <= 2 && /^\r?\n?$/.test(readFileSync(path, 'latin1'))
 
 const isEmptied = (was: string, now: string): boolean => isEmpty(now) && !isEmpty(was)
-
-/** Counts the lines that are not empty. */
-function countLines(path: string): number {
-  using file = new HeldFile(path)
-  let count = 0
-  let isAtStart = true
-  for (const part of partsOf(fstatSync(file.descriptor).size))
-    for (const byte of readPart(file.descriptor, part)) {
-      const isBreak = byte === 0x0a || byte === 0x0d
-      if (isAtStart && !isBreak) count += 1
-      isAtStart = isBreak
-    }
-  return count
-}
 
 /** A rotation changes only the number or the date in a name, and may compress the file. */
 const withoutRotation = (file: string): string => file.replace(/\.(gz|bz2|xz|zst)$/, '').replaceAll(/[\d._-]+/g, '')
@@ -95,11 +78,9 @@ export function compareFiles(before: Inventory, after: Inventory, level: 'all' |
     const areJournalsSame = hasSameJournals(was, now)
     if (areJournalsSame && size === sizeOf(before, file) && sha256OfFile(was) === sha256OfFile(now)) return
     const example = (): string => `the file ${file} has changed`
-    const hasRecords = RECORDS.test(file)
-    const missing = hasRecords ? countLines(was) - countLines(now) : 0
-    if (missing > 0 && !isRotated())
-      return tally.add('overwritten', group, () => `the file ${file} has ${missing} lines fewer`)
-    const paths = hasRecords ? undefined : compareJsonFiles(was, now, level === 'losses')
+    const lost = hasRecords(file) ? describeLostRecords(was, now) : undefined
+    if (lost !== undefined && !isRotated()) return tally.add('overwritten', group, () => `the file ${file} ${lost}`)
+    const paths = hasRecords(file) ? undefined : compareJsonFiles(was, now, level === 'losses')
     if (paths !== undefined && paths.length > 0) return tally.add('overwritten', group, example, paths)
     if (paths !== undefined && areJournalsSame) return
     tally.add('rewritten', group, example)

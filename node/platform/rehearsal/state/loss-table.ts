@@ -39,9 +39,12 @@ export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject
 export type Observed = Pick<Finding, 'subject' | 'unit' | 'count' | 'of'> &
   Partial<Pick<Finding, 'after' | 'fields' | 'examples'>>
 
+/** A migration tool may replace its only row, but never drops all of its history. Such a table only has a tool's name. */
+const isEmptiedTable = ({ kind, count, of }: Finding): boolean => kind === 'lost' && of > 1 && count >= of
+
 export function judgeChange(change: Change, observed: Observed): Finding {
   const finding: Finding = { after: 'rollback', fields: [], examples: [], ...observed, ...VERDICTS[change] }
-  if (!finding.halts || !isBookkeeping(finding)) return finding
+  if (!finding.halts || !isBookkeeping(finding) || isEmptiedTable(finding)) return finding
   return { ...finding, halts: false, excuse: 'this is expected in the table of a migration tool' }
 }
 

@@ -37,12 +37,14 @@ const SCHEMA = `PRAGMA journal_mode = WAL;
   INSERT INTO notes VALUES (1, 'milk', 89073, '{"tags":["a"]}'), (2, 'plants', NULL, NULL);
   CREATE TABLE seats (seat TEXT UNIQUE, buyer TEXT); INSERT INTO seats VALUES ('A1', 'ann'), ('A2', NULL);
   CREATE TABLE immigration (name); INSERT INTO immigration VALUES ('ann');
+  CREATE TABLE migrations (bird); INSERT INTO migrations VALUES ('stork'), ('swift');
   CREATE TABLE sessions (id INTEGER PRIMARY KEY); INSERT INTO sessions VALUES (1), (2), (3), (4);
   CREATE TABLE cache (value TEXT); INSERT INTO cache VALUES ('old')`
 const FILES = {
   'uploads/a.json': '{"total":1,"items":[1,2]}',
   'uploads/b.png': '\x89PNG',
   'orders/open.csv': 'name,currency\nann,EUR\nbob,EUR\n',
+  'orders/paid.jsonl': '{"by":"ann","cents":5}\n',
   'logs/payments.log': 'paid\n',
   'logs/payments.log.1': 'paid earlier\n',
   'logs/access.log': 'GET\n'
@@ -129,8 +131,11 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
   ['a forgotten primary key', rebuild('sessions', 'id INTEGER'), ['constraint:table:sessions:UNIQUE_id_ 4/4']],
   ['a deleted file', (at) => rmSync(at('uploads/b.png')), ['lost:uploads/ 1/2']],
   ['an emptied file of an unknown format', write('uploads/b.png', ''), ['changed:uploads/ 1/2']],
-  ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/1']],
-  ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/1']],
+  ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/2']],
+  ['a CSV file without a column', write('orders/open.csv', 'name\nann\nbob\n'), ['changed:orders/ 1/2']],
+  ['JSON Lines without their values', write('orders/paid.jsonl', '{}\n'), ['changed:orders/ 1/2']],
+  ['an emptied table with the name of a migration tool', 'DELETE FROM migrations', ['lost:table:migrations 2/2']],
+  ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/2']],
   [
     'a changed file that has kept its size and its time',
     (at) => {
@@ -164,7 +169,8 @@ const CORRECT: [what: string, migrate: Step][] = [
   ],
   ['a renamed database', (at) => renameSync(at('shop.db'), at('other.db'))],
   ['a moved file', (at) => renameSync(at('uploads/b.png'), at('orders/b.png'))],
-  ['a rewritten CSV file', write('orders/open.csv', 'name;currency\r\nann;eur\r\nbob;eur')],
+  ['a rewritten CSV file', write('orders/open.csv', 'buyer;currency;paid\r\n"bob";EUR;no\r\nann;EUR;')],
+  ['JSON Lines with another layout', write('orders/paid.jsonl', '{ "cents": 5, "by": "ann", "at": 1 }\r\n')],
   ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
   [
     'a rotated CSV file',
