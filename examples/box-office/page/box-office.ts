@@ -63,8 +63,6 @@ interface MethodTraits {
 interface PreparedCall {
   headers: Record<string, string>
   body: string | Uint8Array<ArrayBuffer>
-  /** The part of the call that peers of earlier releases would misroute or change. */
-  needs: string | undefined
 }
 
 const CBOR = 'application/cbor'
@@ -100,7 +98,6 @@ function prepare(given: readonly unknown[], to: CallTarget | undefined, further:
   while (args.length > 0 && args[args.length - 1] === undefined) args.pop()
   const encoder = new CborEncoder()
   encoder.value(args, 'arguments', 0)
-  let { needs } = encoder
   const headers = Object.fromEntries(Object.entries(further).map(([name, value]) => [name.toLowerCase(), value]))
   for (const [name, value] of Object.entries(to === 'any' ? { peer: to } : (to ?? {}))) {
     if (value === undefined && name !== 'key') continue
@@ -110,19 +107,16 @@ function prepare(given: readonly unknown[], to: CallTarget | undefined, further:
     if (name !== 'key' || /^[!-~]([ -~]*[!-~])?$/.test(String(value))) continue
     delete headers['upstart-key']
     headers['upstart-encoded-key'] = "UTF-8''" + encodeURIComponent(value)
-    needs = 'a key that is empty, is not printable ASCII, or begins or ends with a space'
   }
-  // The first release ignores rosters. It also refuses this spelling of the type, so it cannot misroute the call.
-  const type = 'upstart-roster' in headers ? 'Application/CBOR' : encoder.fitsJson ? 'application/json' : CBOR
+  const type = encoder.fitsJson ? 'application/json' : CBOR
   // Pages without HTTPS have no randomUUID.
   const id = crypto.getRandomValues(new Uint32Array(4)).join('-')
   const body = type === 'application/json' ? JSON.stringify(args) : encoder.finish()
-  return { headers: { ...headers, 'content-type': type, accept: CBOR, 'upstart-call-id': id }, body, needs }
+  return { headers: { ...headers, 'content-type': type, accept: CBOR, 'upstart-call-id': id }, body }
 }
 
 async function attempt(address: string, call: PreparedCall, traits: MethodTraits, leftMs: number) {
-  // Peers of earlier releases refuse a deadline with this suffix before they execute anything.
-  const deadline = String(leftMs) + (call.needs === undefined ? '' : ';needs=2')
+  const deadline = String(leftMs)
   try {
     const response = await fetch(address, {
       method: 'POST',
@@ -136,7 +130,7 @@ async function attempt(address: string, call: PreparedCall, traits: MethodTraits
     const bytes = new Uint8Array(await response.arrayBuffer())
     if (response.ok && response.headers.get('content-type')?.startsWith(CBOR)) return { result: decodeCbor(bytes) }
     const text = new TextDecoder().decode(bytes)
-    if (!response.ok) return failureOf(response.status, text, call)
+    if (!response.ok) return failureOf(response.status, text)
     const result: unknown = JSON.parse(text, exactIntegers)
     if (traits.cbor !== true) return { result }
     const problem = 'the call was executed, but its result arrived as JSON; let the proxy pass on the header "accept"'
@@ -172,24 +166,16 @@ function exactIntegers(_: string, value: unknown, context?: { source?: string })
   return /^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value
 }
 
-/** The statuses of the errors that a peer reports without having executed the call. */
-const NOT_EXECUTED: Readonly<Record<string, number>> = { 'Malformed': 400, 'NoSuchMethod': 404, 'Disallowed': 409, 'Retired': 410, 'Oversize': 413, 'Unavailable': 503, 'Misplaced': 503 }
-/** The statuses of the other errors of calls. */
-const MAYBE_EXECUTED: Readonly<Record<string, number>> = { 'Forbidden': 403, 'PayloadTooLarge': 413, 'ApplicationError': 422, 'Cancelled': 499, 'Fault': 500, 'WouldBlock': 500, 'NotCommitted': 500, 'NotStateless': 500, 'OutcomeUnknown': 502, 'DeadlineExceeded': 504 }
+/** The errors that a peer reports without having executed the call. */
+const NOT_EXECUTED: readonly string[] = ['Malformed', 'NoSuchMethod', 'Disallowed', 'Retired', 'Oversize', 'Unavailable', 'Misplaced']
 
 /** Only the peer can say that a call was not executed. A proxy may fail after it has passed the call on. */
-function failureOf(status: number, text: string, { headers, needs }: PreparedCall): CallError {
+function failureOf(status: number, text: string): CallError {
   const { type, title, detail, status: stated, executed, retryAfterMs } = problemIn(text)
   const name = String(title)
-  const isOfFirstRelease = type === 'about:blank' && (NOT_EXECUTED[name] ?? MAYBE_EXECUTED[name]) === status
-  if ((type !== 'urn:upstart-peer:' + name && !isOfFirstRelease) || stated !== status || typeof detail !== 'string')
+  if (type !== 'urn:upstart-peer:' + name || stated !== status || typeof detail !== 'string')
     return new CallError('OutcomeUnknown', 'the response is not from a peer: ' + status + ' ' + text.slice(0, 200), 'maybe')
-  const lacksRosters = isOfFirstRelease && 'upstart-roster' in headers
-  if (name === 'Malformed' && (lacksRosters || (needs !== undefined && detail.startsWith('upstart-deadline')))) {
-    const problem = 'the peer runs an earlier release, which does not support ' + (lacksRosters ? 'rosters' : needs)
-    return new CallError('Unsupported', problem + '; update the peer', 'no')
-  }
-  const isUnexecuted = executed === undefined ? name in NOT_EXECUTED : executed === 'no'
+  const isUnexecuted = executed === undefined ? NOT_EXECUTED.includes(name) : executed === 'no'
   return new CallError(name, detail, isUnexecuted ? 'no' : 'maybe', typeof retryAfterMs === 'number' ? retryAfterMs : undefined)
 }
 
@@ -215,7 +201,6 @@ const FROM_UTF8 = new TextDecoder('utf-8', { ignoreBOM: true })
 class CborEncoder {
   /** Whether JSON represents the same value exactly. */
   fitsJson = true
-  needs: string | undefined
   #bytes = new Uint8Array(256)
   #length = 0
 
@@ -273,12 +258,10 @@ class CborEncoder {
   #string(text: string, path: string): void {
     if (HALF_OF_PAIR.test(text)) refuse(path + ' contains half of a surrogate pair')
     const bytes = TO_UTF8.encode(text)
-    if (bytes.length > 64 && text.startsWith('\ufeff')) this.needs = 'a long string that begins with a byte order mark'
     this.#sized(3, bytes)
   }
 
   #number(value: number): void {
-    if (Object.is(value, -0)) this.needs = 'the number -0'
     // The peer reads a long integer in JSON as a bigint.
     if (Object.is(value, -0) || !(Math.abs(value) <= Number.MAX_SAFE_INTEGER)) this.fitsJson = false
     if (Object.is(value >>> 0, value)) return this.#head(0, value)
