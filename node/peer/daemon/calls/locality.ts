@@ -133,7 +133,8 @@ export class Locality {
     const known = this.#sharings.get(upgrade)
     if (known !== undefined) return known
     const read = (path: string) => this.#init.bundles.textIn(entry.manifest.bundle.sha256, path)
-    const [description, routing] = [read(DESCRIPTION_FILE), read(ROUTING_FILE)]
+    const description = read(DESCRIPTION_FILE)
+    const routing = read(ROUTING_FILE)
     const isStateless = description != null && findWrittenDescription(description, upgrade.object)?.data?.length === 0
     const sharing = isStateless ? 'stateless' : readSharing(upgrade, routing)
     // A bundle that is missing or damaged may still arrive.

@@ -43,7 +43,8 @@ describe('calls: between releases', () => {
     to: string,
     { isPeer = true, thrown = (): Error | undefined => undefined } = {}
   ) {
-    const [caller, callee] = [releases[from]!, releases[to]!]
+    const caller = releases[from]!
+    const callee = releases[to]!
     const hub = new MemoryHub()
     const near = await createMemoryNetwork({ hub, fleet: FLEET, peer: 'caller1x' })
     const far = await createMemoryNetwork({ hub, fleet: FLEET, peer: 'callee1x' })

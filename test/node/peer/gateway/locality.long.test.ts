@@ -338,7 +338,8 @@ describe('calls without a target, from peers that do not run the class', functio
   const fleet = LiveFleet.ofEachTest()
 
   it('N29: reach the only host, or any member of an interchangeable group', async () => {
-    const [only] = [await fleet.embed('a'), await fleet.embed('b', 'g0', { classes: ['Pool'] })]
+    const only = await fleet.embed('a')
+    await fleet.embed('b', 'g0', { classes: ['Pool'] })
     const edge = await fleet.embed('edge', 'g1', { classes: ['Other'] })
     const source = await writeSources(join(fleet.directory, 'v1'), {
       'Cart.js': classSource('Cart', 'separate'),
