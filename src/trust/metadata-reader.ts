@@ -37,6 +37,7 @@ export function readMetadata<Known extends SignedShape>(
   const value = decode(bytes, maxBytes, what) as SignedShape
   const { result, unknown } = readKnownFields(schema, value)
   if (!result.success) throw new PlacedRefusal('Malformed', what, explain(result.error))
+  if (hasProtoKey(value)) throw new PlacedRefusal('Malformed', what, 'it has a key named "__proto__"')
   const known = result.data
   if (unknown === undefined) return { known, signed: value.signed, metadata: toMetadata(kind, value), unknown }
   // The unknown fields have been deleted from the first copy.
@@ -45,6 +46,12 @@ export function readMetadata<Known extends SignedShape>(
   if (metadata === undefined)
     throw new PlacedRefusal('Malformed', what, `its signatures cannot cover ${formatFields(unknown.all)}`)
   return { known, signed: whole.signed, metadata, unknown }
+}
+
+/** The schemas skip this key in a map, so its value would reach TUF and the encoders unchecked. */
+function hasProtoKey(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return Object.hasOwn(value, '__proto__') || Object.values(value).some(hasProtoKey)
 }
 
 const toMetadata = (kind: MetadataKind, { signatures, signed }: SignedShape): Metadata<any> =>

@@ -203,16 +203,25 @@ export function splitStoredEntry(bytes: Uint8Array): StoredEntry | undefined {
   return { signatures, message: bytes.subarray(prefix.length, -1), signed: document.signed }
 }
 
+const hasOnlyKeysOf = (shape: object, value: object): boolean =>
+  Object.keys(value).every((name) => Object.hasOwn(shape, name))
+
 /**
  * Returns the manifest of a stored entry whose signatures have been verified. Its structure was validated before it was stored. Only
- * the classes are parsed again, because another release may have stored schedules that this release does not know, and the
- * bundle, because its description is written to disk with the keys in the order of the schema.
+ * its nested objects are parsed again, because another release may have stored fields and schedules that this release does not know,
+ * and because the description of the bundle is written to disk with the keys in the order of the schema.
  * @param parsed the classes that have been parsed so far, as JSON. Most releases of a service have the same classes.
- * @returns undefined if the manifest has a field that this release does not know. `parseEntry` reads such an entry.
+ * @returns undefined if the entry has a field that this release does not know. `parseEntry` reads such an entry.
  */
-export function readStoredManifest(manifest: Manifest, parsed: Map<string, string | undefined>): Manifest | undefined {
+export function readStoredManifest(
+  { signed }: StoredEntry,
+  parsed: Map<string, string | undefined>
+): Manifest | undefined {
   const { shape } = manifestSchema
-  if (Object.keys(manifest).some((name) => !Object.hasOwn(shape, name))) return undefined
+  const manifest = signed[UPGRADE_FIELD]!
+  if (!hasOnlyKeysOf(entrySchema.shape.signed.shape, signed) || !hasOnlyKeysOf(shape, manifest)) return undefined
+  if (!shape.checked.safeParse(manifest.checked).success) return undefined
+  if (!shape.rehearsed.safeParse(manifest.rehearsed).success) return undefined
   const parse = (): string | undefined => JSON.stringify(shape.classes.safeParse(manifest.classes).data)
   const bundle = shape.bundle.safeParse(manifest.bundle).data
   const classes = getOrInsert(parsed, JSON.stringify(manifest.classes), parse)

@@ -293,7 +293,7 @@ class RootChain implements Trust {
       one === ofChild ? acceptsSigners(one, 'targets', found) : acceptsSignatures(one, 'targets', found)
     )
     if (root === undefined) return undefined
-    const manifest = readStoredManifest(content, classes)
+    const manifest = readStoredManifest(found, classes)
     if (manifest === undefined) return undefined
     parents.set(manifest.parent, root)
     const entry = { version: manifest.version, parent: manifest.parent, hash, manifest, bytes }

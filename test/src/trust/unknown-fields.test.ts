@@ -94,6 +94,15 @@ describe('U5: fields of a later release', () => {
       }
     })
 
+    it(`${name} is malformed with a key named __proto__ in any object or map`, () => {
+      const original = text(bytes)
+      for (const { index } of original.matchAll(/\{/g)) {
+        const [before, after] = [original.slice(0, index + 1), original.slice(index + 1)]
+        const forged = `${before}"__proto__":1.5${after.startsWith('}') ? '' : ','}${after}`
+        assert.throws(() => open(Buffer.from(forged)), { name: 'Malformed' }, before)
+      }
+    })
+
     it(`${name} is refused with a field that no signature can cover`, () => {
       const changes = [
         (document: any) => Object.assign(document, { tide: 1 }),
@@ -141,6 +150,19 @@ describe('U5: fields of a later release', () => {
       assert.equal(future, null)
       assert.equal(schedule.constraints.at(-1)!.kind, 'unknown')
       assert.equal(text(opened.bytes), text(later))
+    }
+  })
+
+  it('an entry is read from the store as it was received, wherever its unknown fields are', () => {
+    const checked = { classes: ['IntSet'], histories: 1, calls: 1, seed: 1 }
+    const source = signEntry({ ...manifest, checked }, FAR, release)
+    for (const path of listObjects(JSON.parse(text(source)).signed)) {
+      const later = signLater(source, release, (signed) => {
+        plantAt(path)(signed)
+        path.reduce((inner, key) => inner[key], signed).required = ['tide']
+      })
+      const [stored] = openTrust(rootBytes).openStoredEntries([later])
+      assert.deepEqual(stored!.manifest, openTrust(rootBytes).openEntry(later).manifest, path.join('.'))
     }
   })
 
