@@ -10,6 +10,7 @@ import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
 import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
+import { isTooOld } from '../src/supported-releases.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES } from '../src/trust/ticket.ts'
 import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
@@ -298,7 +299,7 @@ class LightClient implements Client {
 
   async status({ abridged = false }: StatusRequest = {}): Promise<Status> {
     // Calls may name any version, so an abridged status is not kept for routing them.
-    if (abridged) return this.#readStatus(await this.#ask((control) => control.abridgedStatus()))
+    if (abridged) return await this.#readStatus(await this.#ask((control) => control.abridgedStatus()))
     this.#requestedStatus ??= this.#requestStatus().finally(() => {
       this.#requestedStatus = undefined
     })
@@ -479,17 +480,17 @@ class LightClient implements Client {
 
   async #requestStatus(): Promise<Status> {
     this.#status = await this.#ask(async (control) => {
-      const abridged = this.#readStatus(await control.abridgedStatus())
+      const abridged = await this.#readStatus(await control.abridgedStatus())
       if (abridged.omittedVersions === undefined) return abridged
       const { withWholeLog } = await import('./peer/status/report/whole-log.ts')
       const readPage: PageReader = async (head, from) => (await control.logPage(head, from)) as Status['log']
-      return (await withWholeLog(abridged, readPage)) ?? this.#readStatus(await control.status())
+      return (await withWholeLog(abridged, readPage)) ?? (await this.#readStatus(await control.status()))
     })
     this.#statusAt = performance.now()
     return this.#status
   }
 
-  #readStatus(response: unknown): Status {
+  async #readStatus(response: unknown): Promise<Status> {
     const status = statusSchema.safeParse(response)
     if (!status.success) {
       const issue = status.error.issues[0]
@@ -497,7 +498,8 @@ class LightClient implements Client {
     }
     const parsed = status.data as unknown as Status
     this.#fallbacks = parsed.peers
-    return parsed
+    if (!isTooOld(parsed.release)) return parsed
+    return (await import('./peer/status/report/earlier-releases.ts')).completeOldStatus(parsed)
   }
 
   /**

@@ -101,8 +101,7 @@ async function checkPort(address: string): Promise<Finding> {
 }
 
 /** This is no problem by itself, because the peer announces the addresses that its connections use. */
-function describeOmittedAddresses({ addresses, omittedAddresses = [] }: Status): Finding[] {
-  // The default lets the command examine a peer that is too old, whose status lacks the field.
+function describeOmittedAddresses({ addresses, omittedAddresses }: Status): Finding[] {
   if (omittedAddresses.length === 0) return []
   const omitted = omittedAddresses.map(hostAndPort).join(', ')
   const text = `the peer can announce only ${addresses.length} addresses, and leaves out ${omitted}; if other hosts need one of these, pass it with --announce`

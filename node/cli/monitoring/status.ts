@@ -2,10 +2,13 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
+import { shortPeer } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
+import { formatRemedy } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
+import { describeOldHosts, isTooOld, WAYS_FORWARD } from '../../../src/supported-releases.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../base/os/text-layout.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../peer/keys/key-names.ts'
@@ -16,7 +19,16 @@ import { formatStanding, withStandings } from '../../peer/status/report/service-
 import type { Status } from '../../peer/status/report/status.ts'
 import { listNewestInUse } from '../../peer/status/rollout/upgrade-end.ts'
 import { defineCommand } from '../command.ts'
-import { type Answer, Exit, failureOf, jsonLine, printable, scoped, type Terminal } from '../command-output.ts'
+import {
+  type Answer,
+  Exit,
+  failureOf,
+  jsonLine,
+  printable,
+  scoped,
+  type Terminal,
+  withNotes
+} from '../command-output.ts'
 import {
   type Connect,
   type ConnectionOptions,
@@ -56,14 +68,14 @@ async function status(connect: Connect, terminal: Terminal, options: StatusOptio
   const source = options.json === true ? connect : withAbridgedStatus(connect)
   if (options.watch) return watch(source, terminal, options)
   const found = await fetchStatus(source, options)
-  return {
-    json: { ...found },
-    text: statusText(found, {
-      ...options,
-      columns: statusColumns(terminal, options),
-      names: await keyNamesFor(options)
-    })
-  }
+  const layout = { ...options, columns: statusColumns(terminal, options), names: await keyNamesFor(options) }
+  return withNotes({ json: { ...found }, text: statusText(found, layout) }, describeOldRelease(found))
+}
+
+/** A peer that is too old cannot report that itself. */
+function describeOldRelease({ peer, name, release }: Status): string[] {
+  if (!isTooOld(release)) return []
+  return [`${describeOldHosts([{ name: name ?? shortPeer(peer), release }])}; ${formatRemedy(WAYS_FORWARD)}`]
 }
 
 /**
