@@ -66,8 +66,9 @@ export function completeOldStatus(told: Status): Status {
     log: told.log.map((one) => fill(one, OF_VERSION)),
     peers: told.peers.map((one) => fill(one, { ...OF_PEER, gone: one.left || (one.excluded && !one.connected) }))
   }
-  // The peer's own conclusions come first, because only they include the problems of its host.
-  const { headline, concerns, fleetProblems, unobserved, ...rest } = fill(observed, withConclusions(observed, []))
+  // The peer's own conclusions come first, because only they include the problems of its host. The forecast was added last.
+  const derived = Object.hasOwn(told, 'forecast') ? {} : withConclusions(observed, [])
+  const { headline, concerns, fleetProblems, unobserved, ...rest } = fill<Status>(observed, derived)
   return {
     ...rest,
     rollouts: rest.rollouts.map((one) => ({ ...one, steps: one.steps.map(completeStep) })),
