@@ -97,7 +97,8 @@ describe('U5: fields of a later release', () => {
     it(`${name} is malformed with a key named __proto__ in any object or map`, () => {
       const original = text(bytes)
       for (const { index } of original.matchAll(/\{/g)) {
-        const [before, after] = [original.slice(0, index + 1), original.slice(index + 1)]
+        const before = original.slice(0, index + 1)
+        const after = original.slice(index + 1)
         const forged = `${before}"__proto__":1.5${after.startsWith('}') ? '' : ','}${after}`
         assert.throws(() => open(Buffer.from(forged)), { name: 'Malformed' }, before)
       }
