@@ -35,10 +35,10 @@ describe('reasons as operators read them', () => {
 
   it('mention the object once, and promise no deadline after a canary has failed', () => {
     const failure = 'waits for canaries: 0 of 1 run version 2; …kQrr1Y rolled back: Cart: no shelves'
-    assert.deepEqual(shown(`${failure}; at the latest in 10m`), [failure.replace('Cart: ', ''), 'no shelves'])
-    const soak = 'canaries: 1 of 1 run version 2; soaks another 45s of 1m; at the latest in 10m'
-    assert.equal(shown(soak)[0], 'canaries: 1 of 1 run version 2; soaks for 1m; at the latest in 10m')
-    assert.equal(shown(`${failure}; until 2027-01-01T01:00:00Z at the latest`)[0], failure.replace('Cart: ', ''))
+    const deadline = 'until 2027-01-01T01:00:00Z at the latest'
+    assert.deepEqual(shown(`${failure}; ${deadline}`), [failure.replace('Cart: ', ''), 'no shelves'])
+    const soak = `canaries: 1 of 1 run version 2; soaks another 45s of 1m; ${deadline}`
+    assert.equal(shown(soak)[0], `canaries: 1 of 1 run version 2; soaks for 1m; ${deadline}`)
   })
 
   it('show the time that remains until each timestamp', () => {
@@ -52,7 +52,5 @@ describe('reasons as operators read them', () => {
     const reason = 'waits until 2027-01-01T01:00:00Z, 60m in all'
     assert.equal(at(reason, 20), 'waits until 2027-01-01T01:00:00Z (in 40m), 60m in all')
     assert.equal(at(reason, 61), reason)
-    const earlier = 'waits until 2027-01-01T01:00:00Z, in 60m'
-    assert.equal(at(earlier, 20), earlier)
   })
 })
