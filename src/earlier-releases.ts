@@ -5,15 +5,11 @@
  */
 import type { Crash } from './errors.ts'
 
-/** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */
+/** These phrases are part of the protocol. Peers and commands of 0.11.0 look for them, so they must not be reworded. */
 export const PHRASES = {
   crashed: "the object's process ended during the call",
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
-  unreachable: 'cannot be reached',
-  busy: 'the peer is busy with',
-  noRecord: 'has sent no record',
-  alreadyKnown: 'was known here already',
-  loopbackOnly: 'this peer listens on loopback only'
+  busy: 'the peer is busy with'
 } as const
 
 const PATTERNS = {
@@ -28,10 +24,7 @@ const PATTERNS = {
   programExitedWithZero: /^the program ended: \S+ exited with code 0\b/
 }
 
-/**
- * Returns the phrase in a message that states the given fact, or undefined if there is none. It is needed because earlier
- * releases reject unknown fields, so error frames and records cannot carry these facts as fields.
- */
+/** Returns the phrase in a message that states the given fact, or undefined if there is none. */
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]
 

@@ -3,7 +3,6 @@
  * a response, and is sent to the fleet at once if it is accepted.
  */
 
-import { PHRASES } from '../earlier-releases.ts'
 import { Refusal } from '../errors.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Components } from './components.ts'
@@ -81,7 +80,7 @@ function injectDocument({ host }: Components, kind: 'acceptance' | 'directive', 
 
 /** A repeated submission changes nothing, and the response says so. */
 const becomes = (isNew: boolean): string =>
-  isNew ? 'is accepted and being distributed' : `${PHRASES.alreadyKnown}, and is being sent again`
+  isNew ? 'is accepted and being distributed' : 'was known here already, and is being sent again'
 
 const refuseWhileLeaving = (): Refusal =>
   new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', {

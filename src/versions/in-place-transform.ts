@@ -19,9 +19,7 @@ export interface InPlaceContext {
   directory: string
   /** A path on the same file system for work in progress. The host deletes what is left there once the new version serves. */
   spare: string
-  /** Whether the host treats the start of a version as a possible migration. Release 0.5.0 does not. */
-  guardsStart?: true
-  /** The newest version before `to` that has the code of `from`. Release 0.5.0 omits this field and the next two. */
+  /** The newest version before `to` that has the code of `from`. */
   reached?: number
   /** Whether the host skips a release. */
   isSkipping?: boolean
@@ -31,13 +29,11 @@ export interface InPlaceContext {
   mayOverlap?: boolean
   /** The patterns of the scratch files that the new version takes over. */
   caches?: readonly string[] | undefined
-  /** Whether the host calls `beforeLastCopy`. */
-  announcesLastCopy?: true
   log(message: string, fields?: Record<string, Value>): void
 }
 
 export interface InPlaceOutcome {
-  /** Whether the application's own command has changed any data. Without `guardsStart`, it is also true if the start may do so. */
+  /** Whether the application's own command has changed any data. */
   isDataChanged: boolean
   /** It is set if the application lists no data, so that its start has nothing to change. */
   isStateless?: true | undefined

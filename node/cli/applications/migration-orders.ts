@@ -1,6 +1,5 @@
 /** Builds the directives of `migrate-again` and `stop-migration` (SPEC L44). */
 
-import { Refusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
 import {
@@ -25,17 +24,6 @@ import { type AskStatus, type Content, findEntryHash, type Making, type Settled 
 const settle = (what: 'migrate-again' | 'stop-migration', effect: CommandEffect): Settled => ({
   settled: settledAnswer({ what, role: 'operator' } as Content, effect)!
 })
-
-/** @throws Refusal PeerTooOld if the status cannot show any run */
-function checkKnowsRuns(status: Status): void {
-  if (status.peers.some(({ self, startId }) => self && startId !== undefined)) return
-  throw new Refusal('PeerTooOld', `${nameIn(status, status.peer)} runs a release that does not know "migrateOnce"`, {
-    fix: [
-      option('proceed', 'if another peer is updated', step('pass its address with --peer')),
-      option('repair', 'if none is', step('update the peers', upstart`host update`))
-    ]
-  })
-}
 
 /**
  * A success is final, because hosts have started the release on the strength of it. A task has the secrets and the sandbox of a run,
@@ -77,7 +65,6 @@ export async function orderRun(
   making: Making
 ): Promise<Content | Settled> {
   const status = await ask()
-  checkKnowsRuns(status)
   const target = await findEntryHash(name, ask)
   const upgrade = status.log.find(({ hash }) => hash === target)
   const run = upgrade?.migrateOnce
@@ -110,7 +97,6 @@ export async function orderRun(
 
 export async function orderStop(name: string, ask: AskStatus, making: Making): Promise<Content | Settled> {
   const status = await ask()
-  checkKnowsRuns(status)
   // The upgrade log in the status ends before a fork, but a run of either branch may be in progress.
   const version = status.log.find(({ hash }) => name.length >= 8 && hash.startsWith(name))?.version ?? Number(name)
   const run = listRunning(status).find((one) => one.version === version)

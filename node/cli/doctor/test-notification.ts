@@ -20,8 +20,6 @@ export async function testNotification(connection: Connection, data: string | un
   const failed = (why: string, fix: Parameters<typeof bad>[2]): Finding =>
     bad('notify', `the test message of ${sender} was not delivered: ${why}`, fix)
   if (result instanceof Refusal) {
-    if (result.code === 'Malformed')
-      return failed('its release cannot send one', advise('repair', 'update the peers', upstart`host update`))
     if (result.code !== 'Unsigned') throw result
     return failed(result.problem, advise('repair', 'run', upstart`doctor --test-notification --data DIR`, ITS_HOST))
   }

@@ -97,18 +97,10 @@ function expandSetName(status: Pick<Status, 'peers'>, version: number, name: str
   return undefined
 }
 
-/**
- * Release 0.4.0 named a changed response by its route alone, and scripts may pass such an id. Unless a peer still reports that id,
- * it stands for the findings that peers report about the route now. The name of a set stands for its findings.
- */
-export function narrowIds(status: Pick<Status, 'peers'>, version: number, ids: readonly string[]): string[] {
-  const known = listRehearsals(status, version).flatMap(({ result }) => result.ranked?.map(({ id }) => id) ?? [])
-  const narrowed = ids.flatMap((id) => {
-    if (isSetName(id)) return expandSetName(status, version, id) ?? id
-    const narrower = known.filter((one) => one.replace(/@\w+$/, '') === id)
-    return known.includes(id) || narrower.length === 0 ? id : narrower
-  })
-  return [...new Set(narrowed)]
+/** Replaces the name of a set with the ids of its findings. */
+export function expandSetNames(status: Pick<Status, 'peers'>, version: number, ids: readonly string[]): string[] {
+  const expanded = ids.flatMap((id) => (isSetName(id) ? (expandSetName(status, version, id) ?? id) : id))
+  return [...new Set(expanded)]
 }
 
 /** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
@@ -161,7 +153,7 @@ export async function accept(
     const hash = await findEntryHash(upgrade, ask)
     const status = await ask()
     subject = { status, hash, version: status.log.find((one) => one.hash === hash)?.version ?? 0 }
-    ids = options.only && narrowIds(status, subject.version, options.only)
+    ids = options.only && expandSetNames(status, subject.version, options.only)
     return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, making)
   })
   const isSent = made.json['injected'] === true

@@ -521,8 +521,6 @@ function createInPlace(
     original: filesOf(oldDirectory, OBJECT),
     directory: filesOf(newDirectory, OBJECT),
     spare: join(newDirectory, SPARE),
-    guardsStart: true,
-    announcesLastCopy: true,
     mayOverlap: plan.application?.overlap !== undefined,
     caches: plan.application?.caches,
     log: (message, fields = {}) => outward.log(message, fields)

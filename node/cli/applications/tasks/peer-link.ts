@@ -39,18 +39,14 @@ export async function linkLocally(directory: string): Promise<PeerLink> {
       throw new Refusal('Usage', `${data} belongs to another account`, { fix: 'run the command with sudo', cause })
     if (!hasCode(cause, 'ENOENT', 'ECONNREFUSED')) return unreadable(data, 'correct --data')(cause)
     throw new Refusal('Unreachable', `no peer that runs an application is listening in ${data}`, {
-      fix: 'deploy the application first, and check that its peer runs and has been restarted since its last update',
+      fix: 'deploy the application first, and check that its peer runs',
       cause
     })
   })
   return { stream, isRemote: false, explainLoss: async () => undefined, close: () => stream.destroy() }
 }
 
-/** `upstart` exits with 2 if it does not know the command. */
-const RELAY = `runuser -u upstart-peer -- upstart tasks --relay || {
-  [ $? -ne 2 ] || echo 'its release of upstart-peer may be too old for tasks, so run "upstart host update"' >&2
-  exit 1
-}`
+const RELAY = 'runuser -u upstart-peer -- upstart tasks --relay'
 
 export function linkOverSsh(destination: string): PeerLink {
   const { stream, ended, stop } = new Ssh(destination).connect('connecting to its peer', RELAY)

@@ -8,7 +8,6 @@ import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import type { Logger } from 'pino'
-import { PHRASES } from '../../../../src/earlier-releases.ts'
 import { onCode } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { repeatWithoutOverlap } from '../../../base/os/repeating.ts'
@@ -38,7 +37,7 @@ const LOOKUP_MS = 3_000
 const COMPARE_MS = 15_000
 const MAX_TRIES = 20
 
-const ONLY_INWARD = `${PHRASES.loopbackOnly}, so peers on other hosts cannot reach it`
+const ONLY_INWARD = 'this peer listens on loopback only, so peers on other hosts cannot reach it'
 
 export interface ListeningInit extends Pick<Configuration, 'listen' | 'announce' | 'bootstrap'> {
   /** This peer's id. */

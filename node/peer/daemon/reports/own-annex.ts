@@ -19,11 +19,11 @@ import {
 } from '../../../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import { isPlannedExit } from '../../../../src/overlay/rollout/outages/outage-record.ts'
+import { failureRate, isConclusive } from '../../../../src/schedule/traffic-comparison.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { truncateText } from '../../status/problems/published-faults.ts'
 import type { Store } from '../../store/store.ts'
-import { failingField } from '../earlier-releases.ts'
 
 /** Store keys. */
 const NAME = 'name'
@@ -219,10 +219,10 @@ export class OwnAnnex {
         const published = this.#published.health?.[object]
         const known = published?.version === current.version ? published : undefined
         const restarts = this.#restartFields(object, current.version, known)
-        const failing = failingField(publishedTraffic?.recent, roundToStep)
-        return 'restarts' in restarts || 'failing' in failing
-          ? [[object, { version: current.version, ...restarts, ...failing }]]
-          : []
+        const recent = publishedTraffic?.recent
+        const failing = recent && isConclusive(recent) ? roundToStep(Math.floor(100 * failureRate(recent))) : 0
+        if (failing === 0 && !('restarts' in restarts)) return []
+        return [[object, { version: current.version, ...restarts, ...(failing > 0 && { failing }) }]]
       }
     )
     return found.length === 0 ? undefined : Object.fromEntries(found)

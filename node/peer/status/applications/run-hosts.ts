@@ -32,7 +32,7 @@ export function chooseRunHost(
   if (chosen !== undefined) return { peer: chosen.peer, startId: chosen.startId! }
   if (other === undefined)
     throw new Refusal('NoMigratingHost', `no host of ${object} can run "migrateOnce" now, so nothing was signed`, {
-      fix: advise('inspect', 'see which hosts are unreachable, or need "upstart host update"', upstart`status`)
+      fix: advise('inspect', 'see which hosts are unreachable', upstart`status`)
     })
   throw new Refusal('NoMigratingHost', `that peer is not a reachable host of ${object}, so nothing was signed`, {
     fix: `name one of ${formatSome(able.map(nameOf))}`

@@ -69,7 +69,7 @@ export class ApplicationRollback implements InPlaceTransform {
     this.#olderDirectory = this.#fresh?.path ?? join(context.spare, 'code')
     this.#isRevertDue = this.#decideRevert()
     this.#finder = new StrayFinder(context.original, this.#paths)
-    this.#omitsCode = this.#fresh !== undefined && !this.#isRevertDue && context.announcesLastCopy === true
+    this.#omitsCode = this.#fresh !== undefined && !this.#isRevertDue
   }
 
   #decideRevert(): boolean {

@@ -151,7 +151,7 @@ export class FreshDirectory {
     isDataChanged: boolean,
     migration: RevertFacts & Pick<MigrationRecord, 'migrated'>
   ): InPlaceOutcome {
-    const { directory, log, guardsStart } = this.#context
+    const { directory, log } = this.#context
     const data = this.#withoutHidden(paths.data)
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })
     const dropped = this.#withoutHidden(scratch).filter(
@@ -159,7 +159,6 @@ export class FreshDirectory {
     )
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
     if (data.length === 0) return { isDataChanged, replaced: [], isStateless: true }
-    // A peer of release 0.5.0 keeps the earlier data, and waits for an unfinished rehearsal, only if it is told of a change.
-    return { isDataChanged: isDataChanged || guardsStart !== true, replaced: [] }
+    return { isDataChanged, replaced: [] }
   }
 }

@@ -3,7 +3,6 @@
  * which members count as down.
  */
 
-import { PHRASES } from '../../../earlier-releases.ts'
 import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
@@ -386,9 +385,9 @@ function permitView(
     excluded: (peer, roster) => statements.excluded(group, peer, roster),
     down: (peer: string, repair: Repair = 'none') => {
       const record = view.get(peer)
-      if (record === undefined) return PHRASES.noRecord
+      if (record === undefined) return 'has sent no record'
       if (hasLeft(record)) return 'has left'
-      if (!context.isConnected(peer) || reports.isOutdated(peer)) return PHRASES.unreachable
+      if (!context.isConnected(peer) || reports.isOutdated(peer)) return 'cannot be reached'
       // The member may not know of its exclusion yet (P10).
       if (record.permit?.holding === true && statements.excluded(group, peer, record.permit.askedUnder))
         return 'still uses a permit from before its exclusion'

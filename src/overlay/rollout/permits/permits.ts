@@ -391,7 +391,6 @@ export function permitObstacle(state: PermitState, view: PermitView): string | u
   const silent = unreported(view)
   if (missing.length < state.unavailable)
     return silent.length < state.unavailable ? undefined : describeUnreported(silent)
-  // `upstart doctor` parses "⟨peer⟩ ⟨why⟩" out of this sentence from peers of every release, so keep that form.
   const causes = missing.map((one) => `${peersInReason(one.peer)} ${one.why}`).join(', ')
   const members = state.unavailable === 1 ? '1 member' : `${state.unavailable} members`
   return `waits because ${causes}: at most ${members} of group ${view.group} may be down`

@@ -39,7 +39,7 @@ describe('a wait that follows changes', () => {
     assert.equal(await follow(HOUR_MS, async () => undefined), 'done')
   })
 
-  it('polls a peer of an earlier release, which refuses the request', async () => {
-    assert.equal(await follow(10, () => Promise.reject(new Refusal('Malformed', 'unknown request'))), 'done')
+  it('polls a peer that is restarting', async () => {
+    assert.equal(await follow(10, () => Promise.reject(new Refusal('Unreachable', 'this peer is stopping'))), 'done')
   })
 })

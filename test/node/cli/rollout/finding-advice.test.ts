@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
 import { offerToAccept } from '../../../../node/cli/deploy/finding-questions.ts'
 import { remedyLines } from '../../../../node/cli/remedy-text.ts'
-import { acceptAll, awaitConfirmation, narrowIds } from '../../../../node/cli/rollout/accept.ts'
+import { acceptAll, awaitConfirmation, expandSetNames } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/peer/status/problems/rehearsal-kinds.ts'
 import { acceptFindings, offerAcceptance } from '../../../../node/peer/status/remedies/remedies.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
@@ -118,7 +118,7 @@ describe('the advice after a finding', () => {
     const ids = Array.from({ length: 19 }, (_, at) => `IntSet:stored:table:part${at}`)
     const name = /accept 2 --only (19-findings@\w{8}) --wait$/.exec(printAcceptance(statusReporting(ids)))![1]!
     assert.ok(adviceFor(statusReporting(ids)).includes(ids.join(' ')), 'programs still get the ids')
-    const expand = (status: Status): string[] => narrowIds(status, 2, [name])
+    const expand = (status: Status): string[] => expandSetNames(status, 2, [name])
     assert.deepEqual(expand(statusReporting(ids)), ids)
     assert.deepEqual(expand(statusReporting(ids, { accepted: true })), ids)
     assert.deepEqual(expand(statusReporting(['IntSet:lost:a', ...ids])), ids)
@@ -175,17 +175,6 @@ describe('the advice after a finding', () => {
       steps.flatMap(({ command }) => command!.argv.slice(4)),
       [...findings.map(({ id }) => id), '--wait']
     )
-  })
-
-  it('L24: an id of release 0.4.0 stands for the findings that are reported about its route', () => {
-    const status = haltedStatus(true)
-    const reported = ['A:response:get@11111111', 'A:response:getAll@22222222', 'A:fails:put', 'A:fails:put@33333333']
-    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked: reported.map((id) => ({ id, rank: 'values' })) })
-    assert.deepEqual(narrowIds(status, 2, ['A:response:get', reported[0]!, 'A:fails:put', 'A:response']), [
-      reported[0],
-      'A:fails:put',
-      'A:response'
-    ])
   })
 
   it('is to replace the version if it has no rollback, or if "undo" would act on a later version', () => {

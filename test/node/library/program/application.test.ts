@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { chmodSync, existsSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { START_EARLY } from '../../../../src/http-method.ts'
 import { fitLines } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { type Files, Site, shell } from './application-fixture.ts'
 
@@ -374,11 +373,10 @@ describe('an application from a service file', function () {
       assert.deepEqual(site.read(), { a: '1', db: 'rows' })
     })
 
-    it('Y31: a missing program, or a peer of an earlier release, fails before the stop', async () => {
+    it('Y31: a missing program fails before the stop', async () => {
       await site.install(await site.version({ a: '1' }, { data: [] }))
       const next = await site.version({ a: '2' }, { data: [], migrate: ['no-such-program'] })
       await assert.rejects(site.upgrade(next, assert.fail), /runs no-such-program/)
-      assert.throws(Reflect.get(next.Class.upgrade, START_EARLY), /0\.5\.0/)
     })
 
     it('Y31: a large database in WAL mode is not read during the downtime', async () => {
