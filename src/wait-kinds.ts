@@ -134,7 +134,7 @@ const BY_KIND: ReadonlyMap<string, WaitProperties> = new Map(Object.entries(WAIT
 
 /**
  * Returns the properties of a reason. No reason at all, and a kind from a later release, count as a wait that passes by itself.
- * A new kind must therefore be safe when the peers of earlier releases read it that way.
+ * A new kind must therefore be safe when the peers of the previous release read it that way.
  */
 export const propertiesOf = (why: { readonly kind: string } | undefined): WaitProperties =>
   why === undefined ? PASSING : (BY_KIND.get(why.kind) ?? PASSING)

@@ -71,7 +71,7 @@ const MAX_VIOLATIONS = 5
  */
 export const ORIGIN_MS = 1e9
 
-/** Peers guess the facts that an earlier release does not publish, so a simulated peer must not pass for one. */
+/** A simulated peer is newer than every real release, so that it has every feature. */
 export const SIMULATED_RELEASE = '1000.0.0'
 /** The machine sets `startId` at each start. */
 const CAPABILITIES = declareCapabilities({ release: SIMULATED_RELEASE, startId: '0' })

@@ -95,7 +95,7 @@ export interface Episode {
   /** The toy server under the peer or under its own unit, or a class. */
   service: 'server' | 'unit' | 'class'
   quirks: ClusterQuirks
-  /** The hosts that try new hooks and keep an unchanged process. The others always restart, as release 0.3.0 does. @default none */
+  /** The hosts that try new hooks and keep an unchanged process. The others always restart. @default none */
   assessing?: number[]
   /** A second service that only these hosts run. The operator aborts the first version of an `aborted application` at once. */
   side?: { hosts: number[]; kind: 'class' | 'application' | 'aborted application' }

@@ -59,7 +59,7 @@ type Pause = Pick<Extract<StatementBody, { what: 'pause' }>, 'note'> & {
 const HOLD = 'on hold'
 
 /**
- * Marks a pause as made by `upstart hold`. The mark is part of the note, because peers of earlier releases would reject a
+ * Marks a pause as made by `upstart hold`. The mark is part of the note, because peers of 0.11.0 would reject a
  * statement with a new field.
  */
 export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOLD}: ${note}`)

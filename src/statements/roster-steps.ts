@@ -28,7 +28,7 @@ export interface CurrentRoster {
 export interface RosterStep {
   readonly members: string[]
   readonly isLast: boolean
-  /** Whether members of earlier releases leave it unknown if the group has caught up under its present roster. */
+  /** Whether members with `unreported` code leave it unknown if the group has caught up under its present roster. */
   readonly isUnconfirmed: boolean
 }
 

@@ -59,13 +59,13 @@ export const rehearsalResultSchema = z.object({
   level: z.enum(FINDING_LEVELS).optional(),
   /** Present if the rehearsal has ended at its first findings. The peer rehearses in full once those are accepted. */
   isPartial: z.literal(true).optional(),
-  /** Present if the rehearsal was for a run of `migrateOnce`, on a copy of its database. Releases up to 0.8.0 lack this field. */
+  /** Present if the rehearsal was for a run of `migrateOnce`, on a copy of its database. */
   hasDatabase: z.literal(true).optional(),
   /** `done` if the findings are those of the comparison of the real data (SPEC L55). Only releases 0.10.0 and 0.11.0 write `due`. */
   comparison: z.enum(['due', 'done']).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
-  /** Present if no read was compared. It is the number of reads that were replayed. Releases up to 0.10.0 lack this field. */
+  /** Present if no read was compared. It is the number of reads that were replayed. */
   uncomparedReads: countSchema.optional(),
   /** The findings that halt the roll-out, unless an operator overrides them. */
   findings: lines,
@@ -73,23 +73,23 @@ export const rehearsalResultSchema = z.object({
   notes: lines,
   /** For a release from a service file, the changes that do not halt it. They are not repeated in `notes`. */
   changes: lines.optional(),
-  /** What the migration of such a release takes from the old code, for `undo` to repeat. Releases up to 0.9.0 lack this field. */
+  /** What the migration of such a release takes from the old code, for `undo` to repeat. */
   schemaChange: z.string().max(MAX_RESULT_TEXT).optional(),
   /** Present if the old code did not work after the rollback of a release from a service file. An acceptance does not remove it. */
   isIrreversible: z.literal(true).optional(),
-  /** For such a release, whether the old code was seen to serve the requests after the rollback. Release 0.5.0 lacks this field. */
+  /** For such a release, whether the old code was seen to serve the requests after the rollback. A result that 0.5.0 has stored lacks it. */
   isReversible: z.boolean().optional(),
-  /** Present if the rehearsal of such a release has finished, and the old code has started after the rollback. Releases up to 0.8.0 lack this field. */
+  /** Present if the rehearsal of such a release has finished, and the old code has started after the rollback. */
   hasRolledBack: z.literal(true).optional(),
   /** For a release from a service file, which of the old and the new version are known to have started on a copy. */
   started: z.array(versionSchema).max(2).optional(),
   /** What was not compared, and why. */
   skipped: lines,
-  /** The number of findings of each rank that are neither accepted nor excused. Release 0.3.0 lacks this field. */
+  /** The number of findings of each rank that are neither accepted nor excused. A result that 0.3.0 has stored lacks it. */
   counts: z
     .object({ data: countSchema, failures: countSchema, values: countSchema, presentation: countSchema })
     .optional(),
-  /** The lengths of the peer's lists, of which the annex may hold only a part. Release 0.3.0 lacks this field. */
+  /** The lengths of the peer's lists, of which the annex may hold only a part. A result that 0.3.0 has stored lacks it. */
   totals: z.object({ open: countSchema, accepted: countSchema, notCompared: countSchema }).optional()
 })
 
@@ -153,7 +153,7 @@ export const MAX_ACCEPTANCE_BYTES = 3 * 1024
 /** The number of acceptances that a peer stores. */
 export const MAX_ACCEPTANCES = 64
 
-/** What `upstart accept --only` signs. It is no statement, because earlier releases treat unknown statements as forgeries. */
+/** What `upstart accept --only` signs. It is no statement, because 0.11.0 treats unknown statements as forgeries. */
 export const acceptanceBodySchema = z.strictObject({
   format: z.literal(1),
   what: z.literal('accept'),

@@ -1,6 +1,6 @@
 /**
- * The file in a bundle that holds the author's settings for rehearsals. They are not in the manifest, because earlier releases
- * reject a manifest with unknown fields. Unknown fields in this file are ignored.
+ * The file in a bundle that holds the author's settings for rehearsals. They are not in the manifest, because 0.11.0
+ * rejects a manifest with unknown fields. Unknown fields in this file are ignored.
  */
 import { z } from 'zod'
 import { tryParseJson } from '../text-decoding.ts'

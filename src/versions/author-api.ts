@@ -40,7 +40,7 @@ export interface MetricDeclaration {
 
 /**
  * The counters of a class. They start at zero when the peer starts. A class can have up to 1,000 series per peer, and any
- * further series are counted under the label value `other`. Peers that run earlier releases ignore the counts.
+ * further series are counted under the label value `other`.
  */
 export interface ClassMetrics {
   /** Increments a counter. @param name a name declared in `static metrics` @param by the increment @default 1 */
@@ -190,7 +190,7 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   members(): GroupMember[]
   /**
    * Returns the peers that are known to have installed a class, in the order of their ids. The class must be listed in `calls`. The
-   * list comes from gossip, so it may lag, and may be partial in a large fleet. It rejects on upstart-peer 0.10.0 and earlier.
+   * list comes from gossip, so it may lag, and may be partial in a large fleet.
    */
   hosts(className: string): Promise<GroupMember[]>
   /**
@@ -202,7 +202,7 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   object<Class = any>(className: string, target?: CallTarget): Declared<Class>
   /**
    * Fires when the object begins to finish its calls, for example for an upgrade or a shutdown. Read it again in each call,
-   * because an object that goes on afterwards gets a new signal. It never fires on a peer that is older than upstart-peer 0.9.0.
+   * because an object that goes on afterwards gets a new signal.
    */
   readonly draining: AbortSignal
   /**

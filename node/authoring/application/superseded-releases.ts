@@ -28,7 +28,7 @@ function foreseeRelease(status: Observed, object: string, good: number, hasMigra
   const service = readServiceEvidence(status, object)
   const foresee = (one: VersionEvidence): VersionEvidence => {
     if (one.mayBeServed || isBeingInstalled(status, object, one.version)) return { ...one, mayBeServed: true }
-    // A peer of upstart-peer 0.6.0 remembers nothing, and lets no release keep its turn.
+    // A release that the peer no longer remembers does not keep its turn.
     const isPassed = one.kind === 'release' && findLogged(status, one.version)!.release === undefined
     return isPassed ? { ...one, run: 'overtaken' } : one
   }

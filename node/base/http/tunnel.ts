@@ -23,7 +23,7 @@ import {
 } from './message.ts'
 import type { Respond } from './request-connection.ts'
 
-/** The argument of the method `http`. Earlier releases neither send nor read `length` and `trailers`. */
+/** The argument of the method `http`. Old bundles neither send nor read `length` and `trailers`. */
 export type Step =
   | ({ step: 'begin'; id: string } & Origin)
   | ({ step: 'open'; id: string; method: string; path: string; headers: Headers; length?: number } & BodyChunk & Origin)
@@ -35,7 +35,7 @@ export type Step =
   /** Sent by the host when it stops waiting for running requests. The call returns the ids of the interrupted requests. */
   | { step: 'cut' }
   /**
-   * Sent by the host and by simulation objects in its process to ask whether the step `answer` is supported. Earlier releases
+   * Sent by the host and by simulation objects in its process to ask whether the step `answer` is supported. Old bundles
    * return undefined.
    */
   | { step: 'accepts' }

@@ -41,7 +41,7 @@ export function withObstacles(answer: Answer, found: readonly Obstacle[]): Answe
   if (found.length === 0) return answer
   const obstacles = found.map((one) => ({ ...one, fix: formatRemedy(one.remedy) }))
   const lines = obstacles.map(({ text, fix }) => `${text}; ${fix}`)
-  // Earlier releases reported some obstacles as notes, so programs may look for them there.
+  // The manual of 0.11.0 tells programs to look for obstacles in `notes` too.
   const notes = [...((answer.json['notes'] as string[] | undefined) ?? []), ...lines]
   const text = [answer.text, ...lines.map((line) => `warning: ${line}`)].join('\n')
   return { ...answer, json: { ...answer.json, notes, obstacles }, text }

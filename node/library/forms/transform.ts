@@ -213,10 +213,7 @@ class ConversionInParts implements GradualConversion {
     const entry = entryOf(key, this.#stored)
     if (entry !== undefined) this.#changedKeys.add(entry)
   }
-  /**
-   * Checks that no data stored by a future simulation object would be lost. Hosts running earlier releases do not call this
-   * method, so each pass calls it too.
-   */
+  /** Checks that no data stored by a future simulation object would be lost. Each pass does so too, to fail before the downtime. */
   finish(): void {
     if (this.#isAlone) checkNothingStored(this.#context)
   }

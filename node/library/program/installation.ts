@@ -1,7 +1,7 @@
 /**
  * Installs program files that the bundle contains as a single archive (SPEC Y21). The archive holds the program's
  * packages, or the whole directory of an unmodified service. It is unpacked once per state directory. This code is itself part
- * of the bundle, so it also runs on peers of earlier releases.
+ * of the bundle.
  *
  * `installation-plan.ts` decides what happens to each file in a service's directory, and this file carries out that plan.
  */

@@ -68,7 +68,7 @@ export const databaseCheckSchema = z.object({
 })
 export type DatabaseCheck = z.infer<typeof databaseCheckSchema>
 
-/** What the peer has found after it has put files back. Release 0.4.0 reports only `displaced`. */
+/** What the peer has found after it has put files back. */
 export interface RescueFindings {
   /** The new paths of the files that had taken the places of deleted files. */
   displaced?: string[]

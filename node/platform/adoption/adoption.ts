@@ -237,7 +237,7 @@ export class ServiceAdoption {
       const begun = performance.now()
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
       const { failure, startMs } = await this.#untilTried()
-      // A peer that reports no time also unpacks the code during the downtime, so the whole trial counts.
+      // A trial that has not started the class has no time of its own.
       this.#startMs = startMs ?? performance.now() - begun
       // The trial has written to the copy, so compare all files again.
       this.#copied = undefined

@@ -111,7 +111,7 @@ export interface View {
   server?: ServerView | undefined
 }
 
-/** The command and the peer may be of different releases, and the released format has an empty `obstacle` for an open listener. */
+/** The command or the peer may be of release 0.11.0, whose format has an empty `obstacle` for an open listener. */
 type SentView = Omit<View, 'listeners'> & { listeners: { value: string; obstacle: string }[] }
 
 const encodeView = (view: View): SentView => ({

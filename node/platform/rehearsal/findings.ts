@@ -68,7 +68,7 @@ export interface Finding {
   after: Moment
   /** A method, a route, a table, a key prefix, a file or a step. */
   subject: string
-  /** The subject as earlier releases name it. Their peers must compute the same id, and their acceptances still hold. @default subject */
+  /** The subject as the id names it, which must not change because stored acceptances have that id. @default subject */
   idSubject?: string
   /** The fields or columns that differ. */
   fields: string[]

@@ -107,22 +107,17 @@ const peerFields = {
   alive: lenient(count),
   /** Whether the reports are complete. */
   reportsAll: lenient(z.boolean()),
-  /** Whether the peer applies the minimum ready time of servers. */
+  /** These six flags decide nothing here. Release 0.11.0 takes a peer without them for an old one. */
   appliesMinReady: lenient(z.boolean()),
-  /** Whether the peer takes turns for restarts and maintenance. */
   takesTurns: lenient(z.boolean()),
-  /** Whether an unready server takes the permit unless it is forced. */
   repairsInTurn: lenient(z.boolean()),
-  /** Whether the peer publishes the facts of its waits. */
   publishesWaits: lenient(z.boolean()),
+  dropsOldCode: lenient(z.boolean()),
+  dropsDirectives: lenient(z.boolean()),
   /** Whether the peer reads the acceptances of single findings. */
   takesAcceptances: lenient(z.boolean()),
-  /** Whether the peer does without the bundles of older versions that have no adapter. */
-  dropsOldCode: lenient(z.boolean()),
   /** The kinds of directive that the peer obeys. */
   obeys: lenient(z.array(directiveKindSchema)),
-  /** Whether the peer drops the directives that are no longer needed. */
-  dropsDirectives: lenient(z.boolean()),
   /** Identifies this start of the peer, for the orders of `migrateOnce`. */
   startId: lenient(startIdSchema),
   /** The patches of its host, on which the timers of other hosts depend. */

@@ -77,7 +77,7 @@ export const showWorking = ({ calls, failed }: CallCounts): boolean =>
   calls - failed >= PROVING_SUCCESSES && calls > 2 * failed
 
 /**
- * Estimates from the figures of a release up to 0.8.0 which requests a version has served while it worked best. The figures include
+ * Estimates from the published figures which requests a version has served while it worked best. The figures include
  * health checks, so only `served` limits how many of the successes were real requests.
  */
 export function estimateRequests({

@@ -8,7 +8,7 @@ const pathSchema = z
   .string(`this is not a path; ${ADVICE}`)
   .max(200)
   .regex(/^(?=\/)(\/(\*|[\w.~%!$&'()+,;=:@-]+))*\/?$/, `this is not a path; ${ADVICE}`)
-  // Routers write a parameter as `:id`. The bundle gets `*` instead, which peers of 0.9.0 understand too.
+  // Routers write a parameter as `:id`. The bundle gets `*` instead, which is the only form that peers read.
   .overwrite((path) => path.replaceAll(/(?<=\/):[^/]+/g, '*'))
 
 export const longPollsSchema = z

@@ -1,6 +1,6 @@
 /**
  * The signed documents that order a run of `migrateOnce`, which migrates a database that all hosts share (SPEC L40). A release orders
- * its run with a marker, so a peer knows of the run without the bundle, and a peer of release 0.5.0 never starts that release.
+ * its run with a marker, so a peer knows of the run without the bundle.
  * An operator orders a further run, or the end of one, with a directive.
  */
 

@@ -3,7 +3,7 @@ import type { Marker } from '../../schedule/markers.ts'
 import type { Application } from './application.ts'
 import { FEATURES, listFeatures } from './application-description.ts'
 
-/** The features of this release get no marker, so that `deploy` can rebuild a lost bundle with the same manifest (B12). */
+/** The oldest features get no marker, so that `deploy` can rebuild a lost bundle with the same manifest (B12). */
 const LAST_WITHOUT_MARKER = '0.6.0'
 
 export const listRequiredFeatures = (application: Application): string[] =>

@@ -1,6 +1,6 @@
 /**
  * Finds the earlier versions whose bundles hold files of a release, or of its rollback (SPEC U36). The manifest names them in a
- * marker, so a peer knows of them without the bundle, and a peer of release 0.5.0 never starts such a release.
+ * marker, so a peer knows of them without the bundle.
  */
 import type { ClassUpgrade } from '../manifest.ts'
 import { decodeVersion, type VersionFacts } from '../version-facts.ts'

@@ -59,7 +59,6 @@ export function findAbortedOrigin(status: Observed, version: number): number | u
 
 /** Returns the faulty release for which a later one waits, because that one was not signed as its correction (L50). */
 export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): number | undefined {
-  // A peer that reports no standing does not wait for a faulty release.
   if (upgrade.standing !== 'on trial' || upgrade.application !== 'release') return undefined
   if (!status.log.some(({ standing }) => standing === 'faulty')) return undefined
   const service = readServiceEvidence(status, upgrade.classes[0]!.object)

@@ -57,15 +57,14 @@ export interface RehearsalDetails {
   compared: string
   /** Whether the real data was compared, and not a copy. */
   isReal?: true
-  /** The worst come first. Peers of release 0.3.0 report no ids, ranks or counts. */
+  /** The worst come first. A result that 0.3.0 has stored has no ids, ranks or counts. */
   findings: DetailedFinding[]
   counts?: Record<FindingRank, number>
   failures: { step: string; reason: string; output: string[] }[]
-  /** What the new version printed while it served the sample, if some requests failed. Releases up to 0.5.0 omit it. */
+  /** What the new version printed while it served the sample, if some requests failed. */
   output?: string[]
-  /** Releases up to 0.6.0 omit it. */
   firstFailure?: FirstFailure
-  /** Only the rehearsal of a database has it. Releases up to 0.9.0 omit it. */
+  /** Only the rehearsal of a database has it. */
   publicErrors?: RehearsalReport['publicErrors']
   skipped: string[]
   /** The fields in which the old version differs from itself. */

@@ -195,7 +195,7 @@ export class ReleaseMemory {
     const { entry, upgrade, version } = release
     const { schedule, kind } = decodeVersion(upgrade)
     const gates = gatesOf(schedule)
-    // Right after an update from upstart-peer 0.6.0, the release of a host that is far behind must not become the current one.
+    // A store of upstart-peer 0.6.0 has no facts, and the release of a host that is far behind must not become the current one.
     const further = hosts.filter((one) => one.objects[object]!.version > version)
     if (2 * further.length > hosts.length && standings.findCurrent(object) === undefined) return undefined
     if (kind === 'first') return now

@@ -53,7 +53,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
 
   /** @throws Refusal if no root accepts the document */
   protected abstract verify(trust: Trusted, text: string): Document
-  /** Whether the author of an annex runs a release that reads these documents. */
+  /** Whether the author of an annex reads these documents. A lean peer does not. */
   protected abstract isReader(annex: Annex): boolean
   /** Lists the documents that other peers should have. */
   protected abstract listNeeded(): Document[]

@@ -13,7 +13,7 @@ import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { endOf } from '../../../../node/peer/status/rollout/upgrade-end.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
-/** The hosts run version 1. A later version has this stage, belongs to another service, or is reported by upstart-peer 0.6.0. */
+/** The hosts run version 1. A later version has this stage, belongs to another service, or is not remembered. */
 function statusWith(...later: (ReleaseStatus['stage'] | 'other' | 'unknown')[]): Status {
   const { status } = new FakeFleet()
   const log = ['current' as const, ...later].map((stage, at) => ({

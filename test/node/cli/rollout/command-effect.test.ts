@@ -385,7 +385,7 @@ describe('the effects of operator commands', function () {
       const { core } = await begin({}, 'open')
       const refusal = new Refusal('NotAdmitted', 'no ticket')
       const closed = { status: () => Promise.reject(refusal), upgrade: () => Promise.reject(refusal) }
-      // A peer of an earlier release does not list the schedules.
+      // A status lists no schedules while no peer has the service.
       const earlier = core.status()
       for (const upgrade of earlier.log) delete upgrade.schedules
       for (const status of [refusal, earlier])

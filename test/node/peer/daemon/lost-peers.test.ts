@@ -103,7 +103,7 @@ describe('peers that their neighbours have lost', () => {
     assert.deepEqual([isMissed(), annexes['near']!.lost, annexes['victim']!.alive], [false, undefined, 1])
   })
 
-  it('nothing is claimed about a replaced neighbour, or about an earlier release that could not refute it', () => {
+  it('nothing is claimed about a replaced neighbour, or about a peer whose annex has not arrived', () => {
     loseVictim(true)
     run('near')
     assert.equal(annexes['near']!.lost, undefined)

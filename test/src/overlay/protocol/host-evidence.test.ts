@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { hasWorkedBy } from '../../../../src/overlay/protocol/host-evidence.ts'
 
-describe('the figures of a peer of release 0.8.0', () => {
+describe('the published figures of a peer', () => {
   const outage = { version: 2, perSecond: 1, recent: { calls: 50, failed: 30 }, usual: { calls: 200, failed: 0 } }
 
   it('L52: the requests before an outage show that a version has worked', () =>

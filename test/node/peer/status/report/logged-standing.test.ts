@@ -32,7 +32,7 @@ function statusOf({ hosts }: Shop): Status {
   return statusOfCore(peer, now, '0.8.0')
 }
 
-/** Returns the status as upstart-peer 0.7.0 reports it. */
+/** Returns the status of a peer that has forgotten the facts of its versions. */
 const withoutStandings = (status: Status): Status => ({
   ...status,
   log: status.log.map(({ standing, fault, ...rest }) => rest)
@@ -88,7 +88,7 @@ function failOnLateHost(...later: Action[]): Shop {
 }
 
 describe('the standing in the commands', () => {
-  it('U34: a release stays good if one late host fails to install it, also by the status of 0.7.0', async () => {
+  it('U34: a release stays good if one late host fails to install it, also by the records alone', async () => {
     const shop = failOnLateHost()
     await assertStaysGood(shop)
     await assertStaysGood(shop, withoutStandings(statusOf(shop)))
