@@ -234,11 +234,9 @@ export class ServiceAdoption {
     let { changedBytes } = await this.#copyAhead(() => this.#copyToPeer())
     say(isServer ? describeServerTrial(name) : `starting ${name} on the copy as a trial`)
     for (let trials = 1; ; trials++) {
-      const begun = performance.now()
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
       const { failure, startMs } = await this.#untilTried()
-      // A trial that has not started the class has no time of its own.
-      this.#startMs = startMs ?? performance.now() - begun
+      this.#startMs = startMs
       // The trial has written to the copy, so compare all files again.
       this.#copied = undefined
       if (failure === undefined) return
@@ -262,7 +260,7 @@ export class ServiceAdoption {
   async #untilTried(): Promise<{ failure?: string; startMs?: number | undefined }> {
     const { trial } = await this.#askUntil('look', (view) => view.trial?.state !== 'running')
     if (trial === null) return { failure: 'the peer exited during the trial' }
-    return trial?.state === 'failed' ? { failure: trial.failure } : { startMs: trial?.startMs }
+    return trial.state === 'failed' ? { failure: trial.failure } : { startMs: trial.startMs }
   }
 
   /** Asks the peer to install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
