@@ -30,8 +30,6 @@ interface RecordedProcess {
   started: string | null
   /** The settings with which it started. Releases up to 0.4.0 gave their peers no configuration file. */
   settings?: Configuration
-  /** Whether it knows its directory for secrets. Releases up to 0.5.0 gave their peers none. */
-  hasSecrets?: true
 }
 
 async function identify(pid: number): Promise<string | null> {
@@ -105,11 +103,6 @@ export class LocalPeer {
     return settings && { ...settings, ...this.#paths }
   }
 
-  /** Whether the peer is running, but does not look for secrets in its own directory. */
-  async ignoresSecrets(): Promise<boolean> {
-    return (await this.isRunning()) && this.#readRecord()?.hasSecrets !== true
-  }
-
   /** Starts the peer on the loopback interface. */
   async start(root: string, flags: readonly string[]): Promise<void> {
     if (!existsSync(this.file)) await writeWhole(this.file, this.readFile())
@@ -131,7 +124,7 @@ export class LocalPeer {
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
     child.unref()
     for (const descriptor of outputs) closeSync(descriptor)
-    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!), settings, hasSecrets: true }
+    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!), settings }
     await writeWhole(this.#record, Buffer.from(JSON.stringify(record)))
   }
 

@@ -21,7 +21,6 @@ import { FleetReader } from '../../deploy/release/fleet-reader.ts'
 import { Steps } from '../../fleet/steps.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { conflict } from '../../options.ts'
-import { PracticeFleet } from '../../practice/practice-fleet.ts'
 import { listTargets, type Target, toTarget } from '../service-targets.ts'
 import { splitLines } from './secrets-format.ts'
 import type { SecretsHost } from './secrets-host.ts'
@@ -211,7 +210,6 @@ class SecretsChange {
     if (isPending && canReturn) this.#returnable.set(one, hasWorked)
     // A peer that waits for the permission goes on at once, so the file has to be there first.
     await host.allow(file)
-    await this.#renewPracticePeer(one)
     if (!isPending) return { outcome: 'unchanged' }
     // The file stays pending, so that it does not count as the last good one before the service has worked with it.
     if (!one.isRunning) return { outcome: 'written', reason: 'its peer is not running' }
@@ -312,16 +310,6 @@ class SecretsChange {
     this.#results.set(host, { ...this.#results.get(host)!, restored: true })
     const verdict = await this.#openWatch(one).judge(undefined, 'requests')
     if (!isHarmless(verdict)) throw new Refusal('HostFailed', verdict.reason)
-  }
-
-  /** A practice peer that an earlier release has started does not know its directory for secrets. */
-  async #renewPracticePeer({ name, host }: Examined): Promise<void> {
-    if (host.listed.ssh !== undefined) return
-    const fleet = new PracticeFleet(this.#steps, this.#context)
-    const peer = fleet.peerOf(name)
-    if (!(await peer.ignoresSecrets())) return
-    await fleet.restart(name, peer.readFile())
-    this.#steps.addFallbacks(this.#context.addresses)
   }
 
   #report(targets: readonly Target[]): Answer {

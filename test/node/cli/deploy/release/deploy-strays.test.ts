@@ -79,7 +79,7 @@ describe('the early check for stray files', () => {
       ['web-1']
     )
     assert.match(warnings.join(), /\{ file: db \}/)
-    assert.match(found[0]!.fix!, /\{ file: PATH \}/, 'the advice of an earlier peer is completed')
+    assert.match(found[0]!.fix!, /\{ file: PATH \}/, 'the advice of the peer is passed on')
     assert.deepEqual(asked, [['Desk', { data: ['db/'], scratch: ['*.bak', '/cache'] }]])
   })
 })
