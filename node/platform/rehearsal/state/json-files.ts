@@ -173,7 +173,9 @@ function hasOnlyGrown(before: string, after: string): boolean {
   if ([before, after].some((path) => statSync(path).size > MAX_PARSED_BYTES)) return false
   // Replacement characters would make different letters look equal.
   const [was, now] = [before, after].map((path) => parseJson(readFileSync(path, 'latin1')))
-  return was !== undefined && keepsJson(was, now)
+  // A migration often moves the whole contents under a key, next to a version number.
+  const places = [now, ...(isRecord(now) && !Array.isArray(now) ? Object.values(now) : [])]
+  return was !== undefined && places.some((one) => keepsJson(was, one))
 }
 
 /**

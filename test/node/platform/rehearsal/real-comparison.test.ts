@@ -170,6 +170,10 @@ const CORRECT: [what: string, migrate: Step][] = [
   ['a renamed database', (at) => renameSync(at('shop.db'), at('other.db'))],
   ['a moved file', (at) => renameSync(at('uploads/b.png'), at('orders/b.png'))],
   ['a rewritten CSV file', write('orders/open.csv', 'buyer;currency;paid\r\n"bob";EUR;no\r\nann;EUR;')],
+  [
+    'a JSON file whose contents move under a key',
+    write('uploads/a.json', '{"version":2,"order":{"total":1,"items":[1,2]}}')
+  ],
   ['JSON Lines with another layout', write('orders/paid.jsonl', '{ "cents": 5, "by": "ann", "at": 1 }\r\n')],
   ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
   [
