@@ -10,7 +10,7 @@ import { OutcomeMask } from './outcome-mask.ts'
 import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
 import { Inspector, type InspectorInit } from './state/inspector.ts'
 import { confirmLosses, excuseDeclaredGap, findExplanation } from './state/losses.ts'
-import type { RealOutcome, StatePair } from './state/real-changes.ts'
+import type { RealOutcome, RealReading, StatePair } from './state/real-changes.ts'
 
 const AT_LIMIT: Why = { cause: 'time', reason: 'the comparison reached its time limit' }
 const NOTHING: RealOutcome = { findings: [], compared: [], gaps: [], totals: { rows: 0, entries: 0, files: 0 } }
@@ -45,6 +45,11 @@ export interface ComparisonOptions {
   roundTrip?: (() => Promise<string>) | undefined
 }
 
+function findOrigin({ declared: { hasMigration }, isConverted }: ComparisonPlan): RealReading['entries'] {
+  if (isConverted === true && hasMigration !== true) return 'converted'
+  return hasMigration === false ? 'copied' : 'migrated'
+}
+
 /** Holds one inspecting process, from `warm` or the first comparison until it is disposed. */
 export class RealComparison implements AsyncDisposable {
   readonly #plan: ComparisonPlan
@@ -74,9 +79,9 @@ export class RealComparison implements AsyncDisposable {
 
   /** Whatever keeps the data from being compared becomes the obstacle of the report. */
   async compare({ signal, ownChanges = [], roundTrip }: ComparisonOptions): Promise<RehearsalReport> {
-    const { states, work, declared, isConverted = false, reserveBytes } = this.#plan
+    const { states, work, declared, reserveBytes } = this.#plan
     const { data, scratchTables } = declared.release ?? {}
-    const reading = { data, scratchTables, isConverted, work, reserveBytes }
+    const reading = { data, scratchTables, entries: findOrigin(this.#plan), work, reserveBytes }
     this.#ownChanges = ownChanges
     this.#failure = null
     try {

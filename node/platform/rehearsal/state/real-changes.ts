@@ -48,8 +48,8 @@ export interface StatePair {
 }
 
 export interface RealReading extends Reading {
-  /** Whether a form has checked the entries. */
-  isConverted: boolean
+  /** How the entries came into the new store. A form checks what it converts, and a copy leaves them to the first start. */
+  entries: 'converted' | 'copied' | 'migrated'
   /** @default the databases that have changed are read in full */
   written?: Written
   /** A directory for copies, and the disk space that has to remain free there. */
@@ -206,9 +206,8 @@ export class RealChanges {
     const ranges = new Map<string, Ranges | undefined>()
     const rangesOf = (path: string): Ranges | undefined => getOrInsert(ranges, path, () => this.#findChangedRows(path))
     // After a round trip, the prefixes have to be listed as compared even if their bytes are the same.
-    const mayEntriesDiffer = (): boolean =>
-      method === 'values' || rangesOf(STATE_FILE)?.before.get('entry')?.length !== 0
-    const readsEntries = !this.#reading.isConverted && mayEntriesDiffer()
+    const hasOtherBytes = (): boolean => method === 'values' || rangesOf(STATE_FILE)?.before.get('entry')?.length !== 0
+    const readsEntries = !this.#areEntriesSafe(method) && hasOtherBytes()
     const [before, after] = (['before', 'after'] as const).map((side) => {
       const selection: Selection = {
         listed: this.#listed[side],
@@ -229,6 +228,13 @@ export class RealChanges {
       before.collections.reduce((sum, one) => sum + (one.unit === unit ? one.count : 0), 0)
     const totals = { rows: total('row'), entries: total('entry'), files: total('file') + before.databases.size }
     return { ...outcome, findings, totals }
+  }
+
+  #areEntriesSafe(method: Method): boolean {
+    const { entries } = this.#reading
+    // The store of a process that has just started has a WAL, which stays empty until its first write.
+    const wal = lstatSync(join(this.#states.after, `${STATE_FILE}-wal`), { throwIfNoEntry: false })
+    return entries === 'converted' || (entries === 'copied' && method === 'counts' && wal?.size === 0)
   }
 
   /** A finding says how many rows its table has, including those that were not read. */

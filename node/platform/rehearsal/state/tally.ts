@@ -7,11 +7,12 @@ import { namedPaths, ROOT } from '../responses/fields.ts'
 import type { Inventory } from './inventory.ts'
 import { type Change, judgeChange } from './loss-table.ts'
 
-/** Beyond this many findings, the paths are probably ids. Further paths count as the value as a whole. */
-const MAX_FINDINGS = 200
+/** An operator has to read and accept each finding. Further paths of a subject count as the value as a whole. */
+const MAX_PATHS = 8
 
 export class Tally {
   readonly #findings = new Map<string, Finding>()
+  readonly #paths = new Map<string, Set<string>>()
   readonly #gaps = new Map<string, Gap>()
   readonly #sizes: ReadonlyMap<string, number>
   readonly #unit: Unit
@@ -60,12 +61,11 @@ export class Tally {
   #findingOf(change: Change, group: string, path: string): Finding {
     // A store with too many prefixes has a single collection.
     const subject = this.#unit === 'file' || this.#sizes.has(group) ? group : ''
-    const key = [change, subject, path].join('\n')
-    const isFull = this.#findings.size >= MAX_FINDINGS && !this.#findings.has(key)
-    if (isFull && path !== ROOT) return this.#findingOf(change, group, ROOT)
+    const paths = getOrInsert(this.#paths, subject, () => new Set<string>())
+    if (path !== ROOT && paths.size < MAX_PATHS) paths.add(path)
+    const fields = paths.has(path) ? [path] : []
+    const key = [change, subject, ...fields].join('\n')
     const observed = { subject, unit: this.#unit, count: 0, of: this.#sizes.get(subject) ?? 0 }
-    return getOrInsert(this.#findings, key, () =>
-      judgeChange(change, { ...observed, fields: path === ROOT ? [] : [path] })
-    )
+    return getOrInsert(this.#findings, key, () => judgeChange(change, { ...observed, fields }))
   }
 }

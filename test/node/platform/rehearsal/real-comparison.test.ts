@@ -340,6 +340,34 @@ describe('L55: the comparison of real data', () => {
     assert.deepEqual((await compare(store({}), scenario)).halting, [])
   })
 
+  for (const deleted of [[], ['loan/a']])
+    it(`reads the copied entries of a class only if its start writes, and then finds ${deleted.length} lost`, async () => {
+      using stack = new DisposableStack()
+      const start: Step = (path, state) => {
+        store({ 'loan/b': 2, 'loan/a': 100_000 })(path, state)
+        const object = stack.use(new ObjectState(state))
+        object.begin()
+        for (const key of deleted) object.space('object').delete(key)
+        object.commit()
+      }
+      const declared = { ...HAND_WRITTEN.declared, hasMigration: false }
+      const { halting, compared } = await compare(start, { declared, served: store({ 'loan/a': 1, 'loan/b': 2 }) })
+      assert.deepEqual([halting, compared.entries], deleted.length === 0 ? [[], 0] : [['lost:prefix:loan/ 1/2'], 2])
+    })
+
+  it('names only a few fields of a JSON file that has lost many', async () => {
+    const fields = Array.from({ length: 40 }, (_, at) => [
+      `total${String.fromCharCode(97 + (at % 20)).repeat(1 + at / 20)}`,
+      1
+    ])
+    const served = write('uploads/a.json', JSON.stringify(Object.fromEntries(fields)))
+    const migrate: Step = (path) => {
+      appendFileSync(at('code', 'schema.sql'), ` ${fields.join(' ')}`)
+      writeFileSync(path('uploads/a.json'), '{}')
+    }
+    assert.equal((await compare(migrate, { served })).halting.length, 9)
+  })
+
   const EXPIRE = 'DELETE FROM sessions WHERE id <= 2'
   for (const [what, start, migrate, halting] of [
     ['clears its sessions', 'DELETE FROM sessions', 'DELETE FROM sessions', []],

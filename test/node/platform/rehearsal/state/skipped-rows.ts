@@ -89,7 +89,7 @@ export function checkSkippedRows(numRuns: number, seed: number): void {
       live,
       states.after
     )
-    const changes = new RealChanges(states, { isConverted: false, work, reserveBytes: 0 }, ['app.db'])
+    const changes = new RealChanges(states, { entries: 'migrated', work, reserveBytes: 0 }, ['app.db'])
     const found = (['values', 'counts'] as const).map((method) => changes.compare(method))
     const before = takeInventory(states.before)
     const after = takeInventory(states.after)
