@@ -343,8 +343,8 @@ describe('L55: the comparison of real data', () => {
   for (const deleted of [[], ['loan/a']])
     it(`reads the copied entries of a class only if its start writes, and then finds ${deleted.length} lost`, async () => {
       using stack = new DisposableStack()
-      const start: Step = (path, state) => {
-        store({ 'loan/b': 2, 'loan/a': 100_000 })(path, state)
+      const start: Step = (_, state) => {
+        apply(state, store({ 'loan/b': 2, 'loan/a': 100_000 }))
         const object = stack.use(new ObjectState(state))
         object.begin()
         for (const key of deleted) object.space('object').delete(key)
