@@ -108,37 +108,50 @@ describe('L55: every host protects its own data', function () {
     assert.deepEqual(await countNotes(), [2, 3])
   })
 
+  const findNext = async (): Promise<number> => (await site.client.status()).head.version + 1
+
   it('applies an acceptance on a host that was offline and skips the accepted release', async () => {
+    const version = await findNext()
+    for (const host of [0, 0, 1, 1]) await write(host, 'twice')
     await site.fleet.processes.stop(second)
-    await write(0, 'note 2')
     app.commit('Unique notes after all', { 'migrations/004.sql': DROP_DUPLICATES })
     await site.upstart('deploy notes', 3)
-    assert.match(await site.upstart('accept 6'), /on every host, even one that skips this version/)
-    await untilVersions(6, 5)
-    app.commit('Edition 7', { edition: '7' })
-    await site.upstart('deploy notes')
+    assert.match(await site.upstart(`accept ${version}`), /on every host, even one that skips this version/)
+    await untilVersions(version, version - 1)
+    app.commit('Another edition', { edition: 'another' })
+    await site.upstart('deploy notes', 6)
     await site.fleet.processes.restart(second)
-    await untilVersions(7, 7)
-    assert.deepEqual(await countNotes(), [2, 2])
+    await untilVersions(version + 1, version + 1)
+    for (const port of ports) assert.equal((await ask(port, 'GET', '/')).match(/twice/g)!.length, 1)
   })
 
   it('loses nothing if the peer is killed while it compares, or while it watches the old version start', async () => {
+    const version = await findNext()
     await write(1, 'only on b')
     app.commit('Delete a note', { 'migrations/005.sql': "DELETE FROM notes WHERE text = 'only on b'" })
-    const deployed = site.upstart('deploy notes --for 1ms', 6)
-    const untilLogged = (text: string) => until(text, () => second.stderr.some((line) => line.includes(text)), BOUND_MS)
+    await site.upstart('hold b')
+    await site.upstart('deploy notes', 5)
     second.stderr.length = 0
+    await site.upstart('unhold b')
+    const isLogged = (text: string): boolean => second.stderr.some((line) => line.includes(text))
     for (const text of ['comparing the migrated data', 'has been compared']) {
-      await untilLogged(text)
+      // On a busy machine, the first kill may come only after the halt.
+      await until(text, () => isLogged(text), BOUND_MS)
       await site.fleet.processes.stop(second)
+      if (!isLogged('was not installed')) second.stderr.length = 0
       await site.fleet.processes.restart(second)
     }
-    await deployed
-    await site.until('b has halted', ({ peers }) =>
-      peers.some(({ name, objects }) => name === 'b' && objects['Notes']!.failed.some(({ version }) => version === 8))
+    await site.until('b has halted', ({ peers }) => peers.some(({ objects }) => objects['Notes']!.failed.length > 0))
+    await untilVersions(version, version - 1)
+    await until(
+      'b serves its note',
+      async () => {
+        // The status may still have the record of the process that was killed.
+        const notes = await ask(ports[1]!, 'GET', '/').catch((error: unknown) => String(error))
+        return notes.includes('only on b')
+      },
+      BOUND_MS
     )
-    await site.until('b serves', ({ peers }) => peers.every(({ objects }) => objects['Notes']!.serving))
-    assert.equal((await countNotes())[1], 3)
     await until('no copy is left', () => globSync(site.at('*/host/comparisons/*')).length === 0, BOUND_MS)
   })
 })
