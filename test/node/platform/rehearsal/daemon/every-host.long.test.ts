@@ -128,7 +128,7 @@ describe('L55: every host protects its own data', function () {
   it('loses nothing if the peer is killed while it compares, or while it watches the old version start', async () => {
     const version = await findNext()
     await write(1, 'only on b')
-    app.commit('Delete a note', { 'migrations/005.sql': "DELETE FROM notes WHERE text = 'only on b'" })
+    app.commit('Delete a note', { 'migrations/005.sql': "DELETE FROM notes WHERE text LIKE '%only on b%'" })
     await site.upstart('hold b')
     await site.upstart('deploy notes', 5)
     second.stderr.length = 0
