@@ -66,6 +66,8 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   needs?: Needs | undefined
   /** For each lineage, the lineages whose new version it calls. @default none */
   calls?: Record<string, string[]>
+  /** Whether a packed rollback runs `revert` on the hosts of the release that it undoes. */
+  runsRevert?: boolean | undefined
   /** The entries that this entry replaces (SPEC R). */
   replaces?: Entry[]
   /** The host that runs the `migrateOnce` of the first lineage. */
@@ -105,7 +107,7 @@ function asPacked(upgrade: ClassUpgrade, request: EntryRequest): ClassUpgrade {
     ...(repeats !== undefined && { object: encodeModule(to, { role: 'program', repeats }).slice('./'.length) }),
     ...(packed.ways.length > 0 && { ways: packed.ways.map((entry) => ({ entry, transform })) }),
     to,
-    transform,
+    transform: request.runsRevert === true ? encodeModule(to, { role: 'revert' }).slice('./'.length) : transform,
     past: 'subtype'
   }
 }

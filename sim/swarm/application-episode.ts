@@ -45,6 +45,8 @@ export interface ReleasePlan {
   smokeTestMs?: number | undefined
   /** Whether its download takes a while. A rollback to it then refers to its bundle. */
   isLarge?: boolean
+  /** Whether its packed rollback runs a reverse migration. */
+  hasRevert?: boolean | undefined
   /** Whether it declares its database, so that its `migrateOnce` is rehearsed on a copy. */
   hasDatabase?: boolean | undefined
 }
@@ -122,6 +124,8 @@ export interface ApplicationEpisode {
 const COMPARED_EVERY = 5
 /** One of this many other seeds ends with a migration that loses data. */
 const LOSING_EVERY = 2
+/** One of this many other seeds has a rollback with `revert`. */
+const REVERTED_EVERY = 7
 /** This is long enough for a roll-out, and for the laws that judge a fleet at rest. */
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
@@ -243,6 +247,20 @@ class Stories {
     this.#add({ what: random.pick(['accept', 'accept', 'accept', 'retry'] as const), back: 0 }, 90_000)
     if (isMissed) this.#add({ what: 'deploy', schedule: 'immediate' }, 60_000)
     this.#add({ what: 'all-on' }, 60_000)
+  }
+
+  /** A host misses a rollback with `revert` and the release after it, and may return while that release still waits. */
+  addMissedRevert(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const host = this.#host()
+    this.#add({ what: 'all-on' }, 20_000)
+    this.#add({ what: 'deploy', schedule: 'immediate', hasRevert: true }, 60_000)
+    this.#add({ what: 'off', host, isClean: random.chance(0.5) }, 0)
+    this.#add({ what: 'undo' }, 60_000)
+    const fault = random.chance(0.2) ? random.pick(FAULTS) : undefined
+    this.#add({ what: 'deploy', schedule: random.pick(SCHEDULES), fault }, random.below(90_000))
+    this.#add({ what: 'on', host }, LONG_MS)
   }
 
   /** A host returns after a large release and its fix, and may restart or be rolled back before it has the large one. */
@@ -794,6 +812,7 @@ function drawComparedHistory(seed: number): ApplicationEpisode {
 export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   if (seed % COMPARED_EVERY === 0) return drawComparedHistory(seed)
   const stories = new Stories(seed, seed - Math.ceil(seed / COMPARED_EVERY))
+  if (seed % REVERTED_EVERY === 0) stories.addMissedRevert()
   const random = new Generator(seed, 92)
   const episode = { seed, hosts: stories.hosts, steps: stories.steps, endsWhenHealthy: random.chance(0.5) }
   if (seed % LOSING_EVERY !== 0) return episode

@@ -194,6 +194,7 @@ export class Releases {
     const entry = this.#sign(LINEAGE, {
       schedule: withFeatures(schedule, site.chronicle.get(restores)!),
       repeats: restores,
+      runsRevert: choice.isPacked && release.hasRevert,
       packed: { ways: isNewest ? ways : [], sharedCode: { files: this.#listLargeCode(restores) } },
       ...(isNewest && { replaces })
     })
@@ -247,7 +248,7 @@ export class Releases {
 
   #record(
     entry: Entry,
-    { schedule, fault, migrateOnce, smokeTestMs, hasDatabase, isLarge = false }: ReleasePlan,
+    { schedule, fault, migrateOnce, smokeTestMs, hasDatabase, hasRevert, isLarge = false }: ReleasePlan,
     origin: number
   ): void {
     const { chronicle, fleet } = this.#site
@@ -263,6 +264,7 @@ export class Releases {
       smokeTestMs,
       isLarge,
       hasDatabase,
+      hasRevert,
       tests: [],
       rehearsals: [],
       findings: new Map(),

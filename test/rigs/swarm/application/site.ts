@@ -28,6 +28,7 @@ import { beginRehearsal, judgeRehearsedRun, watchRehearsals } from './database-l
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
+import { judgeRevert } from './revert-law.ts'
 import { beginTest, judgeTestedStart } from './smoke-law.ts'
 import {
   COMPARE_MS,
@@ -292,6 +293,7 @@ export class ApplicationSite implements Witness {
 
   #judgeDecision(machine: Machine, release: ShippedRelease): void {
     judgeStart(this, machine, release)
+    judgeRevert(this, machine, release)
     judgeTestedStart(this, machine, release)
     judgeCanary(this, machine, release)
   }
