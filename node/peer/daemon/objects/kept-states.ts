@@ -4,13 +4,13 @@
  * state of such an attempt is moved aside instead of being deleted.
  *
  * A marker file is written next to the attempt's directory before the object starts, so the state is also preserved after a
- * crash. The peer keeps the newest preserved state of each object until an operator deletes it.
+ * crash. Each preserved state may be the only copy of its writes, so only an operator deletes it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { makeDirectories, move } from '../../../base/files/directories.ts'
 import { syncOne } from '../../../base/files/file-sync.ts'
-import { emptyDirectory, removeFile } from '../../../base/files/removed-trees.ts'
+import { removeFile } from '../../../base/files/removed-trees.ts'
 import { filesOf, STORE_CHANGED } from '../../../base/sqlite/object-state.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import { describeKept, listKeptStates, REPLACED } from '../../status/health/kept-state-problems.ts'
@@ -63,7 +63,6 @@ export class KeptStates {
         await mirror([{ from: attemptDirectory, to: join(parent, name) }], { owner: 'original' })
       } else move(attemptDirectory, join(parent, name))
       for (const directory of [parent, this.#directory, dirname(this.#directory)]) await syncOne(directory)
-      await emptyDirectory(parent, (other) => other === name || other.startsWith(REPLACED))
       const { cause, fix } = describeKept(object, join(parent, name))
       this.#onKept(object, `${cause}; ${fix}`)
     }

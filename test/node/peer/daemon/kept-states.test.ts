@@ -71,15 +71,19 @@ describe('kept states (SPEC L22)', () => {
     assert.equal(await fail(2, (files: string) => writeFileSync(join(files, 'data'), ''), false), false)
   })
 
-  it('only the newest state stays, and the message names it and the command that deletes it', async () => {
+  it('a later failure overwrites no state, and the message names the state and the command that deletes it', async () => {
     for (const attempt of [2, 3])
       await fail(attempt, (files: string) => writeFileSync(join(files, 'data'), String(attempt)))
     await fail(4, () => undefined)
     const path = join(data, 'kept/Cart/version-2-attempt-3')
-    assert.deepEqual(readdirSync(join(data, 'kept/Cart')), ['version-2-attempt-3'])
-    assert.equal(readFileSync(join(path, 'files/object/data'), 'utf8'), '3')
+    assert.deepEqual(readdirSync(join(data, 'kept/Cart')), ['version-2-attempt-2', 'version-2-attempt-3'])
+    for (const attempt of ['2', '3'])
+      assert.equal(
+        readFileSync(join(data, `kept/Cart/version-2-attempt-${attempt}/files/object/data`), 'utf8'),
+        attempt
+      )
     assert.ok(alarms.at(-1)!.endsWith(`rm -r ${path}`))
     rmSync(path, { recursive: true })
-    assert.deepEqual([...kept.problems()], [])
+    assert.equal(kept.problems().length, 1)
   })
 })
