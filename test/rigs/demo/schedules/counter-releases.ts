@@ -46,7 +46,8 @@ export default class Counter {
 async function author(directory: string, upgrade: Authored): Promise<string> {
   const { version, description, schedule, reader, broken = false, modules = {} } = upgrade
   const folder = join(directory, `v${version}`)
-  const more = schedule === null ? '' : `\n      past: 'subtype',\n      schedule: ${schedule}`
+  // A rehearsal would delay each version, and would find the broken one before its schedule does.
+  const more = schedule === null ? '' : `\n      past: 'subtype',\n      rehearse: 'none',\n      schedule: ${schedule}`
   const another =
     reader === undefined ? '' : `,\n    Reader: { new: true, object: './counter.ts', schedule: ${reader} }`
   const imports = ['defineUpgrade', ...combinatorsIn(`${schedule} ${reader}`)].sort().join(', ')
