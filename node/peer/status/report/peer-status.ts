@@ -5,6 +5,7 @@ import type { AnnexFields, ReportedWait, WorkerReport } from '../../../../src/ov
 import type { FrontPage } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord, VersionVector } from '../../../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../../../src/overlay/protocol/recorded-kill.ts'
+import { withoutDeadline } from '../../../../src/schedule/cohort-wait.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { awaitsOperator, type ReasonFacts } from '../../../../src/schedule/verdict.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'
@@ -190,6 +191,10 @@ const withTimeLeft = (reason: string, now: number): string =>
     return leftMs > 0 ? `${moment} (in ${formatDuration(leftMs)})` : moment
   })
 
+/** After a canary has failed, the guards stop the roll-out regardless of the schedule's deadline. */
+const withoutFalseDeadline = (reason: string): string =>
+  / (rolled back|failed to install it|is unhealthy)(: |;)/.test(reason) ? withoutDeadline(reason) : reason
+
 /** Prepares reasons for display next to the object's name. It removes the redundant name prefix and adds the remaining times. */
 export function readableObjects(objects: VersionVector, now = Date.now()): Record<string, ObjectRecord> {
   return Object.fromEntries(
@@ -202,7 +207,7 @@ export function readableObjects(objects: VersionVector, now = Date.now()): Recor
         object,
         {
           ...(crashesOf(record) === undefined ? shown : record),
-          reason: withTimeLeft(reason.replace(`: ${prefix}`, ': '), now),
+          reason: withTimeLeft(withoutFalseDeadline(reason.replace(`: ${prefix}`, ': ')), now),
           failed: failed.map((one) => ({ ...one, reason: plain(one.reason) }))
         }
       ]

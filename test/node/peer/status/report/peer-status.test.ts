@@ -37,8 +37,8 @@ describe('reasons as operators read them', () => {
     const failure = 'waits for canaries: 0 of 1 run version 2; …kQrr1Y rolled back: Cart: no shelves'
     const deadline = 'until 2027-01-01T01:00:00Z at the latest'
     assert.deepEqual(shown(`${failure}; ${deadline}`), [failure.replace('Cart: ', ''), 'no shelves'])
-    const soak = `canaries: 1 of 1 run version 2; soaks another 45s of 1m; ${deadline}`
-    assert.equal(shown(soak)[0], `canaries: 1 of 1 run version 2; soaks for 1m; ${deadline}`)
+    const soak = `canaries: 1 of 1 run version 2; soaks for 1m; ${deadline}`
+    assert.equal(shown(soak)[0], soak)
   })
 
   it('show the time that remains until each timestamp', () => {
