@@ -10,7 +10,7 @@ import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
 import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
-import { isTooOld } from '../src/supported-releases.ts'
+import { compareWithOldest } from '../src/supported-releases.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES } from '../src/trust/ticket.ts'
 import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
@@ -498,7 +498,9 @@ class LightClient implements Client {
     }
     const parsed = status.data as unknown as Status
     this.#fallbacks = parsed.peers
-    if (!isTooOld(parsed.release)) return parsed
+    // Release 0.11.0 omits the waits of a peer whose annex has not arrived.
+    const isEarlier = compareWithOldest(parsed.release) <= 0
+    if (!isEarlier) return parsed
     return (await import('./peer/status/report/earlier-releases.ts')).completeOldStatus(parsed)
   }
 

@@ -1,6 +1,6 @@
 /**
  * Adds the modules to the build that systemd units and remote scripts name by their paths. A host keeps its installed units across
- * updates, and `upstart host` runs its scripts on hosts of every release, so these paths can never change.
+ * updates, and `upstart host` of the previous release runs its scripts on updated hosts, so these paths must stay.
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
@@ -9,6 +9,7 @@ import { dirname, join, relative } from 'node:path'
 export const RELEASED_PATHS: Readonly<Record<string, string>> = {
   'agent/main': 'platform/servers/root-agent/main',
   'patching/main': 'platform/hosts/patching/main',
+  // Only the remote scripts of release 0.11.0 name this one.
   'patching/patch-files': 'platform/hosts/patching/patch-files',
   'cli/local/patch-timer-main': 'cli/on-host/patch-timer-main',
   'daemon/privileged-ports': 'peer/gateway/privileged-ports',

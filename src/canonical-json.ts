@@ -33,14 +33,6 @@ function sorted(value: unknown): unknown {
   return Object.fromEntries(keys.map((key) => [key, sorted((value as Record<string, unknown>)[key])]))
 }
 
-/** Whether a value is nested at most `depth` levels deep, and has no fractions, which canonical JSON does not allow. */
-export function isPlain(value: unknown, depth: number): boolean {
-  if (value === null || typeof value === 'string' || typeof value === 'boolean') return true
-  if (typeof value === 'number') return Number.isSafeInteger(value)
-  if (depth === 0 || typeof value !== 'object') return false
-  return Object.values(value).every((one) => isPlain(one, depth - 1))
-}
-
 /** Matches an escape sequence that canonical JSON does not use. Canonical JSON escapes only quotes and backslashes. */
 const FOREIGN_ESCAPE = /(?:^|[^\\])(?:\\\\)*\\[^"\\]/
 

@@ -60,3 +60,11 @@ export function checkRequired(what: string, unknown: UnknownFields | undefined):
   const problem = describeRequired(what, unknown)
   if (problem !== undefined) throw new Refusal('PeerTooOld', problem, { fix: UPDATE_RELEASE })
 }
+
+/** Whether a value is nested at most `depth` levels deep, and has no fractions, which canonical JSON does not allow. */
+export function isPlain(value: unknown, depth: number): boolean {
+  if (value === null || typeof value === 'string' || typeof value === 'boolean') return true
+  if (typeof value === 'number') return Number.isSafeInteger(value)
+  if (depth === 0 || typeof value !== 'object') return false
+  return Object.values(value).every((one) => isPlain(one, depth - 1))
+}

@@ -4,7 +4,7 @@
  * upgrade logs. The unrecognized kind is read as `unknown`, and the peer does not upgrade.
  */
 import { z } from 'zod'
-import { isPlain } from '../canonical-json.ts'
+import { isPlain } from '../unknown-fields.ts'
 import { listCustomModules } from './custom-condition.ts'
 import {
   type Condition,

@@ -15,12 +15,12 @@ import { hashSchema } from '../names.ts'
 import { advise, option, step, upstart } from '../remedy.ts'
 import { checkRequired, type UnknownFields } from '../unknown-fields.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from './keys.ts'
-import { readMetadata } from './metadata-reader.ts'
 import {
   byKeyId,
   expiresSchema,
   formatTime,
   MAX_SIGNATURES,
+  readMetadata,
   SPECIFICATION,
   type StoredEntry,
   signaturesSchema,

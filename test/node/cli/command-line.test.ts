@@ -96,7 +96,17 @@ describe('upstart', function () {
     const signed = await json('sign', at('v1.upgrade'), '--key', at('bob.key'), ...root)
     assert.deepEqual([signed.kind, signed.present, signed.threshold, signed.hash], ['entry', 2, 2, one.hash])
     assert.equal((await json('inject', at('v1.upgrade'), ...root, ...peer)).answer, 'accepted')
-    const two = await json('pack', at('v2'), ...root, '--parent', at('v1.upgrade'), '--out', at('v2.upgrade'))
+    // The methods of this version are only stubs.
+    const two = await json(
+      'pack',
+      at('v2'),
+      '--no-strict',
+      ...root,
+      '--parent',
+      at('v1.upgrade'),
+      '--out',
+      at('v2.upgrade')
+    )
     assert.equal(two.parent, one.hash)
     await refused('Unsigned', 'inject', at('v2.upgrade'), ...root, ...peer)
     await json('sign', at('v2.upgrade'), '--key', at('alice.key'), '--key', at('carol.key'))

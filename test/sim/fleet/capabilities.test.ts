@@ -13,7 +13,21 @@ import { UpgradeFiles } from '../upgrade-files.ts'
 
 /** Removes what differs from one host to the next. Any other field that the daemon gains must reach the simulator too. */
 function withoutHost(init: PeerInit): object {
-  const { peer, group, labels, classes, addresses, bootstrap, seed, limits, adopt, annex, ...others } = init
+  const {
+    peer,
+    group,
+    labels,
+    classes,
+    addresses,
+    bootstrap,
+    seed,
+    limits,
+    adopt,
+    sandboxFault,
+    allowed,
+    annex,
+    ...others
+  } = init
   const { name, formerName, release, startId, ...published } = annex!
   return { ...others, published, identity: [typeof release, typeof startId] }
 }
@@ -27,7 +41,7 @@ function startFleet(): Simulator {
 describe('the capabilities of a simulated peer', () => {
   it('M7: are those of a daemon', () => {
     const options = configurationSchema.parse({ data: 'data', root: 'root.json' })
-    const host = { key: { peer: 'a' }, network: { addresses: () => [] }, sandbox: { bwrap: null } }
+    const host = { key: { peer: 'a' }, network: { addresses: () => [] }, sandbox: { bwrap: 'bwrap' } }
     const real = peerInit({ ...host, options, snapshot: new Map() } as unknown as Resources)
     assert.deepEqual(withoutHost(startFleet().machines[0]!.init), withoutHost(real))
   })

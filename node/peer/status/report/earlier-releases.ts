@@ -1,5 +1,5 @@
 /**
- * Completes the status of a peer that is too old (SPEC J3). An operator must still be able to inspect, pause and roll back its fleet,
+ * Completes the status of a peer of an earlier release (SPEC J3). An operator must be able to inspect, pause and roll back its fleet,
  * so a fact that its release does not report is read as absent.
  */
 import { advise } from '../../../../src/remedy.ts'

@@ -11,8 +11,9 @@ import { createClient } from '../../../../node/index.ts'
 import { assess } from '../../../../node/peer/status/problems/assessment.ts'
 import type { OwnProblem } from '../../../../node/peer/status/problems/kinds.ts'
 import type { PeerStatus, Status } from '../../../../node/peer/status/report/status.ts'
+import { advise, withFix } from '../../../../src/remedy.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { FakeFleet } from '../../cli/fake-fleet.ts'
+import { assessed, FakeFleet } from '../../cli/fake-fleet.ts'
 
 const graded = (findings: readonly Finding[], about: string) =>
   findings.filter((one) => one.about === about).map(({ grade }) => grade)
@@ -27,7 +28,10 @@ describe('upstart doctor', () => {
     })
     const found = async (change: Partial<Status>, aheadMs = 0, others: number[] = []) =>
       await peerFindings({
-        own: { status: { ...status, ...change }, aheadMs },
+        own: {
+          status: change.concerns === undefined ? assessed({ ...status, ...change }) : { ...status, ...change },
+          aheadMs
+        },
         neighbours: others.map((ms) => ({ status: { ...status, peer: status.peers[1]!.peer }, aheadMs: ms })),
         release: status.release
       })
@@ -66,6 +70,17 @@ describe('upstart doctor', () => {
     it('grades expiry, neighbours, quota, releases and alarms, and gives a fix for each problem', async () => {
       const days = (count: number) => new Date(AT + count * 24 * 3_600_000).toISOString()
       const ticket = (expires: string, isGood = true) => ({ ticket: { number: 1, expires, isGood } })
+      const expiring = [{ as: 'member' as const, peer: status.peer, expires: days(2) }]
+      // A peer reports its own invalid ticket as a setting that does not work.
+      const invalid = {
+        source: '--ticket',
+        value: '',
+        grade: 'bad',
+        cause: 'it has expired',
+        since: days(0),
+        fault: { kind: 'setting', fields: { isTicket: true } },
+        ...withFix(advise('repair', 'issue a new ticket'))
+      } as const
       const { root } = status
       const alarm = { at: days(0), name: 'StoreFailed', text: 'EIO' }
       /** Returns the status of a peer whose own sources report this problem. */
@@ -79,8 +94,8 @@ describe('upstart doctor', () => {
         ['root', { root: { ...root, expires: days(-1) } }, ['bad']],
         ['ticket', {}, []],
         ['ticket', ticket(days(90)), ['good']],
-        ['ticket', ticket(days(2)), ['poor']],
-        ['ticket', ticket(days(2), false), ['bad']],
+        ['ticket', { ...ticket(days(2)), expiring }, ['poor']],
+        ['ticket', { ...ticket(days(2), false), problems: [invalid] }, ['bad']],
         ['neighbours', {}, ['good']],
         ['neighbours', { neighbours: [] }, ['bad']],
         ['neighbours', { neighbours: [], peers: status.peers.slice(0, 1) }, ['poor']],

@@ -79,7 +79,7 @@ describe('the early check for stray files', () => {
       ['web-1']
     )
     assert.match(warnings.join(), /\{ file: db \}/)
-    assert.match(found[0]!.fix!, /\{ file: PATH \}/, 'the advice of the peer is passed on')
+    assert.equal(found[0]!.fix, FINDING.fix, 'the advice of the peer is passed on')
     assert.deepEqual(asked, [['Desk', { data: ['db/'], scratch: ['*.bak', '/cache'] }]])
   })
 })

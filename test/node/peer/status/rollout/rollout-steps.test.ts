@@ -30,7 +30,7 @@ interface Seen {
   /** The states of the peers that match a cohort, in the order in which they are chosen. */
   states?: VersionState[]
   run?: number
-  waits?: [kind: string, reason: string][]
+  waits?: [kind: string, reason: string, until?: number][]
   aborted?: boolean
   hastened?: boolean
   halts?: object[]
@@ -60,9 +60,10 @@ function shown(schedule: Schedule, seen: Seen): string[] {
     view: { judged: { members: (_: unknown, __: string, filter: Filter) => select(judged, filter) } }
   }
   const records = Array.from({ length: SIX }, (_, at) => {
-    const [kind = 'permit', reason = ''] = waits[at - run] ?? waits.at(-1) ?? []
+    const [kind = 'permit', reason = '', until] = waits[at - run] ?? waits.at(-1) ?? []
     const waiting = { version: 1, target: 2, phase: 'waiting', failed: [], reason, why: { kind, peers: [] } }
-    return { peer: `p${at}`, objects: { Cart: at < run ? { version: 2, target: 0, phase: 'idle' } : waiting } }
+    const objects = { Cart: at < run ? { version: 2, target: 0, phase: 'idle' } : waiting }
+    return { peer: `p${at}`, objects, waits: until === undefined ? {} : { Cart: { kind, until } } }
   })
   const tally = { objects: [{ object: 'Cart', className: 'Cart', peers: SIX, versions: [{ version: 2, run }] }] }
   const migrateOnce = seen.migration && { peer: 'p0', state: seen.migration }
@@ -153,7 +154,7 @@ describe('the steps of a schedule', () => {
   })
 
   it('show when the next step is due, unless a guard has halted the roll-out', () => {
-    const until = (time: string): [string, string] => ['canary', `soaks until ${time}, 1h in all`]
+    const until = (time: string): [string, string, number] => ['canary', 'soaks', Date.parse(time) / 1000]
     const waits = [until('2030-01-01T10:00:05Z'), until('2030-01-01T10:00:02Z')]
     const soaks: Seen = { states: ['runs', 'runs', 'waits'], run: 2, waits }
     assert.equal(shown(canaries, soaks)[1], `now ${soak} 2030-01-01T10:00:02Z`)
