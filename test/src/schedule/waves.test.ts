@@ -54,7 +54,7 @@ describe('canary schedules (SPEC S7, S8)', () => {
       peer.see('behind', 'behind').says(5),
       /^waits for canaries: 0 of 2 run version 2; …anary0 does not run it yet$/
     )
-    peer.lowest[0] = { ...peer.lowest[0]!, reason: 'waits for an approval; at the latest in 10m' }
+    peer.lowest[0] = { ...peer.lowest[0]!, reason: 'waits for an approval; until 2027-01-01T01:00:00Z at the latest' }
     assert.match(peer.says(5), /; …anary0 does not run it yet: waits for an approval$/)
     peer.lowest[0] = { ...peer.lowest[0]!, reason: 'waits for an approval; until 2027-01-01T01:00:00Z at the latest' }
     assert.match(peer.says(5), /; …anary0 does not run it yet: waits for an approval$/)
