@@ -56,8 +56,6 @@ describe('canary schedules (SPEC S7, S8)', () => {
     )
     peer.lowest[0] = { ...peer.lowest[0]!, reason: 'waits for an approval; until 2027-01-01T01:00:00Z at the latest' }
     assert.match(peer.says(5), /; …anary0 does not run it yet: waits for an approval$/)
-    peer.lowest[0] = { ...peer.lowest[0]!, reason: 'waits for an approval; until 2027-01-01T01:00:00Z at the latest' }
-    assert.match(peer.says(5), /; …anary0 does not run it yet: waits for an approval$/)
     assert.match(
       peer.see('runs', 'behind').says(5),
       /^waits for canaries: 1 of 2 run version 2; …anary1 does not run it yet; waits for it/
