@@ -21,7 +21,7 @@ export class DashboardTokens {
     this.own = this.#sign('this host')
   }
 
-  /** In an open fleet, whoever reaches the peer can ask for the status, and thus for a token. */
+  /** In an open fleet, anybody who reaches the peer can ask for the status, and thus for a token. */
   get areRequired(): boolean {
     return this.#core.roots.trust.isPrivate
   }

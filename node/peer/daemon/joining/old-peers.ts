@@ -2,7 +2,7 @@
  * Keeps peers whose release is too old out of the overlay, and reports them (SPEC J3).
  *
  * Such a peer stays connected, but the core counts it as gone and gets none of its messages. Hanging up would make it dial again at
- * once, for ever. The connection is also the proof that the peer is running: a refusal ends with it, and nothing is stored.
+ * once, forever. The connection is also the proof that the peer is running: a refusal ends with it, and nothing is stored.
  */
 
 import type { Logger } from 'pino'

@@ -66,7 +66,7 @@ describe('L55: every host protects its own data', function () {
   const untilVersions = (...versions: number[]) =>
     site.until(`the hosts serve ${versions}`, ({ peers }) =>
       ['a', 'b'].every((name, at) => {
-        const { version, serving, phase } = peers.find((one) => one.name === name)!.objects['Notes']!
+        const { version, serving, phase } = peers.find((one) => one.name === name)?.objects['Notes'] ?? {}
         return version === versions[at] && serving && phase === 'idle'
       })
     )
