@@ -127,9 +127,9 @@ class StoredPeers {
   /** @param name the peer to call. By default, any peer is called. */
   async call(called: string, method: string, args: Value[], name?: Name): Promise<Value> {
     const [className, version] = called.split('@') as [string, string]
-    const to = name === undefined ? {} : { to: { peer: this.id(name) } }
+    const to = name === undefined ? ('any' as const) : { peer: this.id(name) }
     const client = await this.#connect()
-    return await client.call({ class: className, version: Number(version), method, args, timeoutMs: 30_000, ...to })
+    return await client.call({ class: className, version: Number(version), method, args, timeoutMs: 30_000, to })
   }
 
   async #connect(): Promise<Client> {
