@@ -240,8 +240,9 @@ export class IncomingCalls {
     const { objects, log } = this.#init.peer
     const current = objects.get(object)?.state.current
     if (current == null || current.version <= version) return
-    const versions = log.schemaOf(current.entry).versions(object)
-    const newest = versions.findLast((one) => Object.hasOwn(one.upgrade.interface.methods, call.method))
+    const published = log.schemaOf(current.entry).versions(object)
+    const installed = published.filter((one) => one.version <= current.version)
+    const newest = installed.findLast((one) => Object.hasOwn(one.upgrade.interface.methods, call.method))
     if (newest !== undefined) this.#checkList(newest.upgrade, call)
   }
 

@@ -19,15 +19,15 @@ describe('access lists and older versions', function () {
   })
 
   /** Installs the next version. Its past adapter has the methods `before`. @returns the warnings about its access lists */
-  async function release(methods: string[], before: string[], access?: object): Promise<string[]> {
+  async function release(methods: string[], before: string[], access?: object, waits = false): Promise<string[]> {
     const version = fleet.entries.length + 1
     const later = version > 1 && { past: './past.js', rehearse: 'none' }
     const fields = JSON.stringify({ object: './vault.js', ...later, access })
     const source = await writeSources(join(fleet.directory, `v${version}`), {
       'vault.js': classWith(...methods),
       'past.js': classWith(...before),
-      'upgrade.ts': `import { defineUpgrade, immediately } from 'upstart-peer'
-const schedule = { when: immediately(), constraints: [] }
+      'upgrade.ts': `import { defineUpgrade, immediately, manual } from 'upstart-peer'
+const schedule = { when: ${waits ? 'manual' : 'immediately'}(), constraints: [] }
 export default defineUpgrade({ version: ${version}, description: 'vault', classes: { Vault: { ...${fields}, schedule } } })`
     })
     let warnings: readonly string[] = []
@@ -37,7 +37,7 @@ export default defineUpgrade({ version: ${version}, description: 'vault', classe
       return packed
     })
     await (await fleet.client()).injectUpgrade(file)
-    await until(`version ${version} serves`, () => allAt(peer.status(), 'Vault', version, 1), 90_000)
+    if (!waits) await until(`version ${version} serves`, () => allAt(peer.status(), 'Vault', version, 1), 90_000)
     return warnings.filter((text) => text.includes('does not bind'))
   }
 
@@ -64,5 +64,11 @@ export default defineUpgrade({ version: ${version}, description: 'vault', classe
   it('A8: a version that has the method without a list lifts it, except for the version that has it', async () => {
     assert.deepEqual(await release(['get', 'size'], ['read', 'size']), [])
     assert.deepEqual([await outcomeOf(1, 'get'), await outcomeOf(2, 'get')], ['secret', 'Forbidden'])
+  })
+
+  it('A8: a version that is published, but not installed, lifts nothing', async () => {
+    await release(['get', 'size'], ['get', 'size'], { get: OPERATORS })
+    await release(['get', 'size'], ['get', 'size'], undefined, true)
+    assert.equal(await outcomeOf(1, 'get'), 'Forbidden')
   })
 })
