@@ -140,7 +140,8 @@ export class Chain {
    */
   async health(): Promise<void> {
     if (this.#failure !== null) throw this.#failure
-    const hook = this.#runningHook
+    // The stop of the whole object has a limit of its own, which an author may set higher.
+    const hook = this.#phase === 'stopped' ? undefined : this.#runningHook
     if (hook !== undefined && this.#components.now() - hook.since > HOOK_LIMIT_MS)
       throw new Error(
         `${hook.link.title} hangs: its hook ${hook.name}() has not returned within ${HOOK_LIMIT_MS / 1000} s`

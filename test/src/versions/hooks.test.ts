@@ -35,7 +35,25 @@ describe('chain: hooks', () => {
     await chain.health()
   })
 
-  it('V21: so is the start of an adapter, which holds the lock of a serving object', async () => {
+  it('V21: the stop of the whole object may take longer', async () => {
+    const [stopping, stopped] = [gate(), gate()]
+    class Slow extends Outbox {
+      stop(): Promise<void> {
+        stopping.open()
+        return stopped.opened
+      }
+    }
+    let now = 0
+    const { chain } = await world([link(Slow, 1, 'current')], { now: () => now })
+    const ended = chain.stop()
+    await stopping.opened
+    now = 300_000
+    await assert.doesNotReject(chain.health())
+    stopped.open()
+    await ended
+  })
+
+  it('V21: the start of an adapter is named, because it holds the lock of a serving object', async () => {
     class Future extends Outbox {
       start(): Promise<void> {
         return gate().opened
