@@ -38,6 +38,11 @@ const NO_DATE: Fault = {
   fix: 'write it as RFC 3339 requires, like "2030-01-31T12:00:00Z"',
   path: []
 }
+const NO_NUMBER: Fault = {
+  problem: 'is declared as a number, but is an integer that a number cannot hold exactly',
+  fix: 'declare it as a bigint or a string',
+  path: []
+}
 const NO_BYTES: Fault = {
   problem: 'is declared as bytes, but its field "base64" is not valid Base64',
   fix: 'use the standard alphabet, with padding and without line breaks',
@@ -117,6 +122,13 @@ function readBytes(value: Value): Reading {
     : reading(value, false, NO_BYTES)
 }
 
+/** JavaScript prints a large number with rounded digits, which still name exactly that number. */
+function readLargeNumber(value: bigint): Reading {
+  const number = Number(value)
+  const isExact = Number.isFinite(number) && (BigInt(number) === value || String(number) === String(value))
+  return isExact ? reading(number, true) : reading(value, false, NO_NUMBER)
+}
+
 const isInteger = (value: unknown): value is number | string =>
   typeof value === 'string' ? INTEGER.test(value) : Number.isSafeInteger(value)
 
@@ -154,7 +166,8 @@ class NotationReader {
       case 'unknown':
         return readUnknown(value, type)
       case 'number':
-        if (typeof value === 'bigint' || NOT_FINITE.has(value)) return reading(Number(value), true)
+        if (typeof value === 'bigint') return readLargeNumber(value)
+        if (NOT_FINITE.has(value)) return reading(Number(value), true)
         return reading(value, typeof value === 'number')
       case 'bigint':
         return isInteger(value) ? reading(BigInt(value), true) : reading(value, typeof value === 'bigint')

@@ -131,4 +131,11 @@ describe('N34 the JSON notation of values', () => {
       items: { anyOf: [{ type: 'string', format: 'date-time' }, { const: null }] }
     })
   })
+
+  it('refuses an integer that the declared number cannot hold', () => {
+    for (const integer of [2n ** 53n + 1n, 10n ** 400n])
+      assert.throws(() => reviveArguments([integer], declare('a: number')), /cannot hold exactly/)
+    assert.deepEqual(reviveArguments([2n ** 60n], declare('a: number')), [2 ** 60])
+    assert.deepEqual(reviveArguments([2n ** 53n + 1n], declare('a: number | bigint')), [2n ** 53n + 1n])
+  })
 })
