@@ -31,7 +31,7 @@ export interface WatchedBuild {
 export async function watchBuild({ top, directory }: Checkout, commit: string): Promise<WatchedBuild> {
   const startedAt = Date.now()
   const changedAt = (path: string) => lstatSync(join(directory, path), { throwIfNoEntry: false })?.ctimeMs
-  const status = ['status', '--porcelain', '-z', '--no-renames', '--untracked-files=normal', '--', '.']
+  const status = ['status', '--porcelain', '-z', '--no-renames', '--untracked-files=all', '--', '.']
   const entries = await listFromGit(directory, status)
   const earlier = new Set(entries.map((entry) => relative(directory, join(top, entry.slice(STATUS_LENGTH)))))
 

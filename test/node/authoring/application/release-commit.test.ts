@@ -94,6 +94,12 @@ describe('a release and its commit', () => {
     assert.deepEqual(list(await build()), ['.gitignore', 'stamp', 'vendor/a.js'])
   })
 
+  it('U31: a build may add a file to a directory that an earlier build has created', async () => {
+    commit({ [FILE]: `${BASE}build: mkdir -p dist && touch dist/$(ls dist | wc -l)\n` })
+    assert.deepEqual(list(await build()), ['dist/0'])
+    assert.deepEqual(list(await build()), ['dist/0', 'dist/1'])
+  })
+
   it('U31: a repository without a commit ships only what git has been given, and the service file', async () => {
     whole.git('init', '--quiet')
     await assert.rejects(build(), { name: 'UntrackedFiles', message: /does not track: server\.js\b/ })
