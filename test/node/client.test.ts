@@ -42,6 +42,7 @@ describe('client', () => {
   let stated: StatementBody[] = []
 
   const status = (self: Served) => ({
+    release: '0.12.0',
     fleet: trust.fleet,
     peer: self.network.peer,
     objects: { Kv: { className: 'Kv' } },

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import { checkHostNeeds } from '../../../../node/cli/deploy/release/deploy-needs.ts'
@@ -10,6 +11,8 @@ describe('a peer whose host has no bubblewrap', function () {
   const fleet = LiveFleet.ofEachTest()
 
   it('H9: it serves what it has, and runs no new code until its operator allows that', async () => {
+    // The PATH lacks bubblewrap, but the watchdog of a rehearsal's snapshot needs sleep.
+    symlinkSync('/bin/sleep', join(fleet.directory, 'sleep'))
     const choosing = (sandbox?: string) => ({ PATH: fleet.directory, UPSTART_PEER_SANDBOX: sandbox })
     await fleet.processes.spawnAll([{ name: 'p0', group: 'g0', environment: choosing('auto') }])
     const daemon = fleet.daemons[0]!
