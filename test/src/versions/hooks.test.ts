@@ -36,7 +36,8 @@ describe('chain: hooks', () => {
   })
 
   it('V21: the stop of the whole object may take longer', async () => {
-    const [stopping, stopped] = [gate(), gate()]
+    const stopping = gate()
+    const stopped = gate()
     class Slow extends Outbox {
       stop(): Promise<void> {
         stopping.open()
