@@ -254,15 +254,16 @@ describe('style', () => {
     assert.deepEqual(lacking, [])
   })
 
-  it('versions are pinned exactly', () => {
+  it('versions are pinned exactly, except for the packages that a libp2p application shares with us', () => {
+    const isShared = (name: string): boolean => /^(libp2p$|@libp2p\/|@multiformats\/)/.test(name)
     for (const file of tracked.filter((one) => /^(examples\/.*|scripts\/.*|)package\.json$/.test(one))) {
       const manifest = JSON.parse(readFileSync(join(root, file), 'utf8')) as Record<
         string,
         Record<string, string> | undefined
       >
       const pins = { ...manifest.dependencies, ...manifest.devDependencies, ...manifest.optionalDependencies }
-      const loose = Object.entries(pins).filter(([, pin]) => !/^(npm:@?[\w./-]+@)?\d+\.\d+\.\d+(-[\w.]+)?$/.test(pin))
-      assert.deepEqual(loose, [], file)
+      const loose = Object.keys(pins).filter((name) => !/^(npm:@?[\w./-]+@)?\d+\.\d+\.\d+(-[\w.]+)?$/.test(pins[name]!))
+      assert.deepEqual(loose, Object.keys(manifest.dependencies ?? {}).filter(isShared), file)
     }
   })
 })

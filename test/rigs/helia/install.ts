@@ -5,7 +5,7 @@ import { removeDirectory } from '../../harness/removal.ts'
 import { copySources, FLAGS, manifestOf, ROOT } from '../../scripts/package-sources.ts'
 import { PROJECT, RIG, run } from './project.ts'
 
-const { dependencies: ours, devDependencies } = manifestOf(ROOT)
+const { devDependencies } = manifestOf(ROOT)
 const DEPENDENCIES = {
   helia: '7.1.15',
   '@helia/bitswap': '4.0.19',
@@ -16,14 +16,14 @@ const DEPENDENCIES = {
   '@libp2p/websockets': '10.1.21',
   '@libp2p/yamux': '8.0.3',
   multiformats: '14.0.8',
-  // This is not the package's version, so npm gives the package a copy of its own.
+  // This is older than the locked version, and the package has to share it.
   libp2p: '3.5.2',
   '@types/node': devDependencies['@types/node'],
   ...Object.fromEntries(
     [
       ...['@chainsafe/libp2p-noise', '@chainsafe/libp2p-yamux'],
       ...['@libp2p/crypto', '@libp2p/identify', '@libp2p/peer-id', '@libp2p/ping', '@libp2p/tcp']
-    ].map((name) => [name, ours[name]])
+    ].map((name) => [name, manifestOf(join(ROOT, 'node_modules', name)).version])
   )
 }
 
