@@ -9,7 +9,7 @@ import { Peer } from '../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
-import type { VersionVector } from '../../src/overlay/protocol/record.ts'
+import type { VersionVector } from '../../src/overlay/protocol/version-vector.ts'
 import { COMPONENT_NAMES, type ComponentName } from '../../src/overlay/reconcile.ts'
 import type { Generator } from '../../src/prng.ts'
 

@@ -3,7 +3,7 @@
  * it, and a time series for the whole fleet. A callback iterates over the fleet only for a new upgrade.
  */
 
-import { PHASES, type PhaseName, type VersionVector } from '../../src/overlay/protocol/record.ts'
+import { PHASES, type PhaseName, type VersionVector } from '../../src/overlay/protocol/version-vector.ts'
 import { roundTo, sum } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 import { ClassTimes } from './class-measures.ts'

@@ -11,8 +11,8 @@
 
 import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
-import { type ObjectRecord, PHASES } from '../../src/overlay/protocol/record.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
+import { type ObjectRecord, PHASES } from '../../src/overlay/protocol/version-vector.ts'
 import { type NamedPeers, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { withPeerLabel } from '../../src/schedule/peer-label.ts'
 import {

@@ -4,7 +4,7 @@
  */
 
 import { formatCount } from '../../src/format.ts'
-import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/version-vector.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'

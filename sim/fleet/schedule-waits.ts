@@ -3,7 +3,7 @@
  * peer waiting forever without any fault in the protocol, so a user's scenario reports this as a result instead of a violation.
  */
 
-import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/version-vector.ts'
 import type { ScheduleContext } from '../../src/schedule/custom-api.ts'
 import { readAnswer } from '../../src/schedule/custom-condition.ts'
 import { kindsWith } from '../../src/schedule/leaf-conditions.ts'

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type Client, type Credentials, createClient } from '../../node/client.ts'
 import type { ObjectStatus, Status } from '../../node/peer/status/report/status.ts'
 import { Refusal } from '../../src/errors.ts'
-import type { PhaseName } from '../../src/overlay/protocol/record.ts'
+import type { PhaseName } from '../../src/overlay/protocol/version-vector.ts'
 
 export interface Stretch {
   fromMs: number

@@ -2,8 +2,9 @@
 
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
-import type { ObjectRecord, PeerRecord } from '../../../src/overlay/protocol/record.ts'
+import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../../src/overlay/protocol/traffic-report.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/version-vector.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/hosted-object.ts'
 import { type CallCounts, exceedsLimits, failureRate, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { isPlacedElsewhere } from '../../../src/wait-kinds.ts'

@@ -11,7 +11,7 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import { checksum, EMPTY, type Sketch, union } from '../protocol/hyperloglog.ts'
 import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
-import type { VersionVector } from '../protocol/record.ts'
+import type { VersionVector } from '../protocol/version-vector.ts'
 
 export const HOUR_MS = 3_600_000
 /** A neighbour's `called` hour is ignored if it is more than this far ahead of this peer's clock. */

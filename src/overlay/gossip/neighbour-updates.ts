@@ -3,7 +3,7 @@
  * ordinary records only every few hours, and in a small fleet a round reaches only one neighbour.
  */
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { ObjectRecord, VersionVector } from '../protocol/record.ts'
+import type { ObjectRecord, VersionVector } from '../protocol/version-vector.ts'
 import type { AntiEntropy } from './anti-entropy.ts'
 import type { SelfRecord } from './self-record.ts'
 import type { View } from './view.ts'

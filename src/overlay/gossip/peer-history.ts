@@ -5,8 +5,8 @@
 import { SmallMap } from '../../small-map.ts'
 import { type ObjectState, targetOf } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { PhaseName } from '../protocol/record.ts'
 import { entriesUnder } from '../protocol/snapshot.ts'
+import type { PhaseName } from '../protocol/version-vector.ts'
 
 const MAX_RECEIVED = 64
 const MAX_UPGRADES = 32

@@ -10,8 +10,9 @@ import { hasIndependentHosts } from '../../upgrade/application/independent-hosts
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { ClassUpgrade } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { ObjectRecord, PeerRecord } from '../protocol/record.ts'
+import type { PeerRecord } from '../protocol/record.ts'
 import { paceStageOf } from '../protocol/version-status.ts'
+import type { ObjectRecord } from '../protocol/version-vector.ts'
 import type { Judged } from './watched-upgrades.ts'
 
 /** It is undefined for a host that has never been held. */

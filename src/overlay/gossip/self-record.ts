@@ -12,16 +12,10 @@ import { propertiesOf } from '../../wait-kinds.ts'
 import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import {
-  boundVersionVector,
-  type ObjectRecord,
-  type PeerRecord,
-  type PermitRecord,
-  type SignedRecord,
-  type VersionVector
-} from '../protocol/record.ts'
+import type { PeerRecord, PermitRecord, SignedRecord } from '../protocol/record.ts'
 import { isSameJson } from '../protocol/same-json.ts'
 import { callsGotWorse } from '../protocol/version-status.ts'
+import { boundVersionVector, type ObjectRecord, type VersionVector } from '../protocol/version-vector.ts'
 import type { View } from './view.ts'
 
 export const SNAPSHOT_FORMAT = 1

@@ -14,10 +14,11 @@ import {
   workerNameSchema
 } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
-import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
+import { byObjectSchema, lenient } from './record.ts'
 import { publishedVerdictsSchema } from './release-facts.ts'
 import { smokeFailureSchema } from './smoke-facts.ts'
 import { awaitedMembersSchema, turnSchema } from './turn.ts'
+import { MAX_AWAITED } from './version-vector.ts'
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200

@@ -11,8 +11,8 @@ import {
   mostlyFails
 } from '../../schedule/traffic-comparison.ts'
 import type { HostEvidence } from '../../upgrade/standing/evidence.ts'
-import type { ObjectRecord } from './record.ts'
 import type { TrafficReport } from './traffic-report.ts'
+import type { ObjectRecord } from './version-vector.ts'
 
 /** `migrate` has no time limit, and no peer can tell a slow run from one that hangs. After this long, the operator may decide. */
 const LONG_MIGRATION_MS = 10_000

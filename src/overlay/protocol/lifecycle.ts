@@ -11,9 +11,9 @@
 
 import type { Progress } from '../../schedule/verdict.ts'
 import type { FindingLevel, RehearsalLists, RehearsalResult } from '../../upgrade/peer-rehearsal.ts'
-import type { PhaseName } from './record.ts'
 import type { OwnSmokeTest } from './smoke-facts.ts'
 import type { Baseline } from './traffic-report.ts'
+import type { PhaseName } from './version-vector.ts'
 
 /** `target` and `entry` are the version number and the entry hash of the upgrade in progress. */
 export type Phase =

@@ -20,9 +20,9 @@ import { WITHIN_VIEW } from './fleet-size.ts'
 import type { ObjectState } from './lifecycle.ts'
 import { Outbox } from './outbox.ts'
 import { DEFAULT_LIMITS, type PeerInit, type PeerLimits } from './peer-defaults.ts'
-import type { ObjectRecord } from './record.ts'
 import type { TrafficReport } from './traffic-report.ts'
 import { type UnreadableDocument, UnreadableDocuments } from './unreadable-documents.ts'
+import type { ObjectRecord } from './version-vector.ts'
 
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []

@@ -1,5 +1,5 @@
 /** Reads kills and other trouble from a record. A kill is published as a failure of the running version (SPEC X4). */
-import type { ObjectRecord } from './record.ts'
+import type { ObjectRecord } from './version-vector.ts'
 
 /**
  * Returns the kill of a server at the stop for the version that it now runs, unless an operator has retried that version (SPEC X4).

@@ -5,7 +5,8 @@
 import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema } from '../../names.ts'
 import { shortened } from '../../waiting-times.ts'
-import { lenient, MAX_AWAITED } from './record.ts'
+import { lenient } from './record.ts'
+import { MAX_AWAITED } from './version-vector.ts'
 
 export const MAX_TURN_TEXT = 200
 /** A peer publishes the results of this many restarts, each of another object. */

@@ -6,8 +6,9 @@ import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { decodeVersion, isApplication } from '../../upgrade/version-facts.ts'
 import { BEGUN } from './lifecycle.ts'
-import type { ObjectRecord, PeerRecord } from './record.ts'
+import type { PeerRecord } from './record.ts'
 import { crashesOf, reportsTrouble } from './recorded-kill.ts'
+import type { ObjectRecord } from './version-vector.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 

@@ -1,6 +1,6 @@
 /** The parts that the long tests of the three examples of real servers have in common. The tests of a suite continue each other. */
 import assert from 'node:assert/strict'
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/version-vector.ts'
 import { adopt, assertNothingLost, findLeader, startWithoutPeers, untilWritten } from './operator.ts'
 import { type Member, Site } from './site.ts'
 import type { System } from './systems.ts'

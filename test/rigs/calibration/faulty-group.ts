@@ -5,7 +5,7 @@
  * what it observes.
  */
 import { aligned } from '../../../sim/runs/statistics.ts'
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/version-vector.ts'
 import { BOUNDS, quantileOf } from './comparison.ts'
 
 export const MEMBERS = 3

@@ -2,7 +2,7 @@
 
 import { partsOfRecord } from '../../../../src/errors.ts'
 import { formatCount } from '../../../../src/format.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../../src/statements/describe.ts'
 import { isUnmetNeed } from '../../../../src/wait-kinds.ts'

@@ -1,6 +1,6 @@
 /** The remedies for an object that is waiting or has failed. The table of problems, `explain` and the dashboard share them. */
 
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { advise, distinctOptions, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import { commandToLift, isHold } from '../../../../src/statements/describe.ts'
 import type { FindingRank, RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'

@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { ObjectStatus, Status } from '../report/status.ts'
 import { type ReadReport, readReport } from './report-file.ts'
 

@@ -7,13 +7,8 @@ import { isAllRemoved } from '../../../../src/overlay/bundles/needed-bundles.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { TrustedRoot } from '../../../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
-import {
-  hasLeft,
-  isLeaving,
-  type ObjectRecord,
-  type PeerRecord,
-  type VersionVector
-} from '../../../../src/overlay/protocol/record.ts'
+import { hasLeft, isLeaving, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord, VersionVector } from '../../../../src/overlay/protocol/version-vector.ts'
 import { abortOf } from '../../../../src/overlay/rollout/objects/aborts.ts'
 import { isMisplaced } from '../../../../src/overlay/rollout/objects/misplacement.ts'
 import { listNextStops } from '../../../../src/overlay/rollout/objects/target.ts'

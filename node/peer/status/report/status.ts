@@ -21,8 +21,8 @@ import type {
   WorkerKill,
   WorkerReport
 } from '../../../../src/overlay/protocol/annex-reports.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../../../src/overlay/protocol/turn.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { Remedy } from '../../../../src/remedy.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import type { StatementBody } from '../../../../src/statements/statement.ts'

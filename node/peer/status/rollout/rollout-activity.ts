@@ -5,7 +5,7 @@
  */
 import { getOrInsert } from '../../../../src/caches.ts'
 import { formatSome } from '../../../../src/format.ts'
-import type { ObjectRecord, PhaseName } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord, PhaseName } from '../../../../src/overlay/protocol/version-vector.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { isUnmetNeed, type WaitKind } from '../../../../src/wait-kinds.ts'
 import { findCase } from '../health/fleet-health.ts'

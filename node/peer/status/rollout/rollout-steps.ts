@@ -5,7 +5,7 @@
  */
 import { formatCount } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { exactDuration, formatTime } from '../../../../src/schedule/duration.ts'
 import type { Candidate } from '../../../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../../../src/schedule/schedule.ts'

@@ -3,9 +3,9 @@
  * wait is judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
  */
 
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { reportsTrouble } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS, readUnreadiness } from '../../../../src/overlay/protocol/turn.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { isRunHalted } from '../applications/migration-runs.ts'
 import { findStoppedMember } from '../health/unready-groups.ts'
 import type { ProblemKind } from '../problems/kinds.ts'

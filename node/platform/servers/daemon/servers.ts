@@ -1,7 +1,7 @@
 /** Creates the servers of a peer for its supervisor, and reports the problems of their systemd units. */
 import type { Logger } from 'pino'
 import { targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'
 import type { ServerInit } from '../../../peer/daemon/objects/server-extension.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'

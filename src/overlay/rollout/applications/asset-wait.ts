@@ -8,7 +8,8 @@ import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { MAX_AWAITED, type PeerRecord } from '../../protocol/record.ts'
+import type { PeerRecord } from '../../protocol/record.ts'
+import { MAX_AWAITED } from '../../protocol/version-vector.ts'
 
 export const ASSETS_PATIENCE_MS = 60_000
 /** A host that is online hears of a release within this time, and its record shows that. */

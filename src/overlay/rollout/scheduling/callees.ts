@@ -11,7 +11,8 @@ import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { View } from '../../gossip/view.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { isWrittenOff, type ObjectRecord } from '../../protocol/record.ts'
+import { isWrittenOff } from '../../protocol/record.ts'
+import type { ObjectRecord } from '../../protocol/version-vector.ts'
 import { findOtherPlace } from './placement.ts'
 
 type Callee = LineageVersion & { object: string }

@@ -4,7 +4,8 @@ import { MAX_PEERS_LISTED, type UnmeasuredFacts } from '../../../schedule/custom
 import type { Entry } from '../../../upgrade/manifest.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
+import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
+import type { ObjectRecord } from '../../protocol/version-vector.ts'
 
 export type OtherPeers = Pick<ScheduleFacts, 'neighbours' | 'group'>
 

@@ -26,11 +26,12 @@ import type { View } from '../../gossip/view.ts'
 import { listOpenFaults } from '../../protocol/code-faults.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
+import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { findKill } from '../../protocol/recorded-kill.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
+import type { ObjectRecord } from '../../protocol/version-vector.ts'
 import type { HaltReports, ReportedHost } from './halt-reports.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */

@@ -9,7 +9,7 @@ import { readOutcome, Settling } from '../../../../node/cli/monitoring/wait.ts'
 import { outcomeOf } from '../../../../node/peer/daemon/history/rollout-outcome.ts'
 import type { LoggedUpgrade, Status } from '../../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../../src/errors.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { ADDRESS, assessed, concernOf, FakeFleet, MEMBERS } from '../fake-fleet.ts'
 import { runUpstart } from '../run-upstart.ts'
 

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { startTimeOf } from '../../../../node/base/os/processes.ts'
 import type { Client } from '../../../../node/index.ts'
-import type { PhaseName } from '../../../../src/overlay/protocol/record.ts'
+import type { PhaseName } from '../../../../src/overlay/protocol/version-vector.ts'
 import { hostedProcesses } from '../../../harness/faults.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import type { PeerStatus, Status } from '../../../../node/peer/status/report/status.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { assessed, FakeFleet } from '../../cli/fake-fleet.ts'
 import { loadPageText, loadVersionsText } from './page-text.ts'
 

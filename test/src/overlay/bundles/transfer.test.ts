@@ -4,7 +4,7 @@ import { Membership } from '../../../../src/overlay/membership/membership.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { gossipOf } from '../context.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 

@@ -1,7 +1,7 @@
 /** Tests the upload hours. The clock of a lone peer starts at midnight. */
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import { dailyWindow } from '../../../../src/schedule/window.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'

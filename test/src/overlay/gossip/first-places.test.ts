@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { rearrange } from '../../../../src/overlay/gossip/places.ts'
 import { arrangePanel, type Hold } from '../../../../src/overlay/gossip/reachable-panel.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { Candidate, Filter, VersionState } from '../../../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../../../src/schedule/schedule.ts'
 

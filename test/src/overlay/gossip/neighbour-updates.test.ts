@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { CUSTOM_DELAY_MS, VERSION_DELAY_MS } from '../../../../src/overlay/gossip/neighbour-updates.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 

@@ -12,7 +12,7 @@ import {
   resume,
   TRANSITIONS
 } from '../../../../src/overlay/protocol/lifecycle.ts'
-import { PHASES, type PhaseName } from '../../../../src/overlay/protocol/record.ts'
+import { PHASES, type PhaseName } from '../../../../src/overlay/protocol/version-vector.ts'
 
 const ENTRY = 'e'.repeat(64)
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { statusIn } from '../../../../src/overlay/protocol/version-status.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { ClusterMember } from '../rollout/cluster-member.ts'
 
 function describeFault(fields: Partial<ObjectRecord>): string {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Annex } from '../../../../src/overlay/protocol/annex.ts'
 import type { HostCommandName, MinReady } from '../../../../src/overlay/protocol/events.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { ServerConstraint } from '../../../../src/schedule/markers.ts'
 import type { Constraint, Schedule } from '../../../../src/schedule/schedule.ts'
 import { finishTarget } from '../../../../src/statements/statement.ts'

@@ -6,7 +6,7 @@ import { RolloutProgress } from '../../../../node/peer/status/rollout/rollout-pr
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import type { Condition, Constraint } from '../../../../src/schedule/schedule.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'

@@ -1,6 +1,6 @@
 /** A small fleet as plain data, with the faults that were injected. Its hosts and its operator ask the product what to do. */
 import { readHostEvidence } from '../../../../src/overlay/protocol/host-evidence.ts'
-import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/version-vector.ts'
 import { chooseVersion, findBarringFault, findWaiver } from '../../../../src/upgrade/standing/choice.ts'
 import {
   findVersion,

@@ -16,7 +16,7 @@ import {
   passStranded
 } from '../../../../../node/peer/status/remedies/version-remedies.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 import type { Remedy } from '../../../../../src/remedy.ts'
 import { all, canary, guard, immediately, waves } from '../../../../../src/schedule/dsl.ts'
 import type { Condition, Constraint, Schedule } from '../../../../../src/schedule/schedule.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { nameOf, namer, readableObjects } from '../../../../../node/peer/status/report/peer-status.ts'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 
 const ONE = { peer: '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK', name: 'web-1' }
 const TWO = { peer: '12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo', name: 'web-1' }

@@ -4,7 +4,7 @@ import type { PeerStatus, Status } from '../../../../../node/peer/status/report/
 import { withReadableReasons } from '../../../../../node/peer/status/report/status-report.ts'
 import { Activities, figureOf, plainNamer } from '../../../../../node/peer/status/rollout/rollout-activity.ts'
 import type { WorkerReport } from '../../../../../src/overlay/protocol/annex-reports.ts'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 import { FakeFleet, MEMBERS } from '../../../cli/fake-fleet.ts'
 
 const [FIRST] = MEMBERS as [string]

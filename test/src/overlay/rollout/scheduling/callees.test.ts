@@ -1,6 +1,6 @@
 /** Tests that callees upgrade first (SPEC S49). The new version of class B calls the new version of class A. */
 import assert from 'node:assert/strict'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 import { type Condition, MILLION, type Schedule } from '../../../../../src/schedule/schedule.ts'
 import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import { LonePeer } from '../../lone-peer.ts'

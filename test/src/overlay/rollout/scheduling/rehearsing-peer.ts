@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../../src/overlay/protocol/events.ts'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 import type { Condition, Schedule } from '../../../../../src/schedule/schedule.ts'
 import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import {

@@ -6,7 +6,7 @@ import { findLastingHalts } from '../../../../../node/peer/status/rollout/lastin
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../../../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/version-vector.ts'
 import { formatRemedy } from '../../../../../src/remedy.ts'
 import { guard } from '../../../../../src/schedule/dsl.ts'
 import { acceptanceTarget } from '../../../../../src/upgrade/peer-rehearsal.ts'
