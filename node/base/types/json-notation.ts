@@ -44,8 +44,8 @@ const NO_NUMBER: Fault = {
   path: []
 }
 const NO_BYTES: Fault = {
-  problem: 'is declared as bytes, but its field "base64" is not valid Base64',
-  fix: 'use the standard alphabet, with padding and without line breaks',
+  problem: 'is declared as bytes, but is not an object whose only field "base64" is valid Base64',
+  fix: 'write it like {"base64": "AP8="}, in the standard alphabet, with padding and without line breaks',
   path: []
 }
 const UNREADABLE: Fault = {
@@ -115,7 +115,7 @@ function readDate(value: Value): Reading {
 
 /** The decoder skips characters that are not Base64, so the result is encoded again and compared. */
 function readBytes(value: Value): Reading {
-  if (!isLikeBytes(value)) return reading(value, false)
+  if (!isLikeBytes(value)) return reading(value, false, NO_BYTES)
   const bytes = Buffer.from(value.base64, 'base64')
   return bytes.toString('base64') === value.base64
     ? reading(new Uint8Array(bytes), true)

@@ -62,8 +62,9 @@ describe('N34 the JSON notation of values', () => {
     it(`makes the round trip for ${parameters}`, () => assert.deepEqual(sendBack(parameters, ...args), args))
 
   it('refuses declared bytes that are not Base64', () => {
+    const others = [{ base64: 'not base64!' }, 'AP8H', Buffer.from(BYTES).toJSON(), { ...BYTES }, [...BYTES]]
     for (const type of ['Uint8Array', 'Uint8Array | null'])
-      assert.throws(() => sendBack(`a: ${type}`, { base64: 'not base64!' }), { code: 'Malformed' })
+      for (const other of others) assert.throws(() => sendBack(`a: ${type}`, other), { code: 'Malformed' })
   })
 
   it('refuses what may be bytes or a date if it cannot read the type', () => {
