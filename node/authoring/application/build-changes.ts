@@ -13,6 +13,8 @@ import { askGit, type Checkout, listFromGit } from './git.ts'
 
 /** Each entry of `git status --porcelain` starts with two letters and a space. */
 const STATUS_LENGTH = 3
+/** Marks a file that an incremental build has left as the build of another commit wrote it. It may ship, but not be promoted. */
+const OF_OTHER_COMMIT = /^~/
 
 /** Without the list, the changes of an earlier build merely count as uncommitted work. */
 function goOnWithoutList(error: unknown): string {
@@ -40,10 +42,12 @@ export async function watchBuild({ top, directory }: Checkout, commit: string): 
   const [builtCommit, ...fields] = (await readFile(list, 'utf8').catch(goOnWithoutList)).split('\0')
   const toField = (path: string): string => `${changedAt(path)} ${path}`
   const toPath = (field: string): string => field.slice(field.indexOf(' ') + 1)
-  const leftByBuild = new Set(fields.filter((field) => field === toField(toPath(field))).map(toPath))
+  const intact = fields.filter((field) => field.replace(OF_OTHER_COMMIT, '') === toField(toPath(field)))
+  const leftByBuild = new Set(intact.map(toPath))
+  const ofLastCommit = new Set(intact.filter((field) => !OF_OTHER_COMMIT.test(field)).map(toPath))
 
   const isOfBuild = (path: string): boolean => {
-    if (leftByBuild.has(path) && builtCommit === commit) return true
+    if (ofLastCommit.has(path) && builtCommit === commit) return true
     if (!leftByBuild.has(path) && ['', path, ...listParents(path)].some((one) => earlier.has(one))) return false
     // Git can be told to overlook an edit, and another commit may have had another build, so the file must have been written since.
     return (changedAt(path) ?? startedAt) >= startedAt
@@ -51,7 +55,9 @@ export async function watchBuild({ top, directory }: Checkout, commit: string): 
   const hasCreated = (path: string): boolean => leftByBuild.has(path) || isOfBuild(path)
   const claim = async (paths: readonly string[]): Promise<boolean> => {
     const built = paths.filter(isOfBuild)
-    if (built.length > 0) await writeFile(list, [commit, ...built.map(toField)].join('\0')).catch(goOnWithoutList)
+    const unchanged = [...leftByBuild].filter((path) => !isOfBuild(path)).map((path) => `~${toField(path)}`)
+    const text = [commit, ...built.map(toField), ...unchanged].join('\0')
+    if (built.length > 0) await writeFile(list, text).catch(goOnWithoutList)
     return built.length === paths.length
   }
   return { hasCreated, claim }

@@ -100,6 +100,17 @@ describe('a release and its commit', () => {
     assert.deepEqual(list(await build()), ['dist/0', 'dist/1'])
   })
 
+  it('U31: a file that an incremental build leaves unchanged still ships after later commits', async () => {
+    const incremental = `${BASE}build: touch stamp && (test -e library || touch library)\n`
+    for (const release of ['1', '2', '3']) {
+      commit({ [FILE]: incremental, release })
+      for (const built of [await build(), await build()]) {
+        assert.deepEqual(list(built), ['library', 'release', 'stamp'])
+        assert.equal(built.isChangedByBuild, release === '1' ? true : undefined)
+      }
+    }
+  })
+
   it('U31: a repository without a commit ships only what git has been given, and the service file', async () => {
     whole.git('init', '--quiet')
     await assert.rejects(build(), { name: 'UntrackedFiles', message: /does not track: server\.js\b/ })
