@@ -50,8 +50,8 @@ import {
   summarizeRollout
 } from './deploy-summary.ts'
 import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
+import { warnOfMissingSandbox } from './missing-sandbox.ts'
 import { describeRehearsals, noteUncalledCode, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
-import { warnOfMissingSandbox } from './sandbox-warnings.ts'
 import { summarizeSmokeTest } from './smoke-summary.ts'
 import { TrafficWatch } from './traffic-watch.ts'
 import { summarizeWeakCheck } from './weak-check.ts'

@@ -51,9 +51,10 @@ import { Steps } from '../fleet/steps.ts'
 import { conflict } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
 import { attachEntry, Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
-import { checkPlacements } from './deploy-placement.ts'
+import { checkPlacements, listHosts } from './deploy-placement.ts'
 import { DeployReport } from './deploy-report.ts'
 import { needsWithdrawal, Withdrawal } from './deploy-withdrawal.ts'
+import { refuseMissingSandbox } from './missing-sandbox.ts'
 
 interface Sources {
   /** The parent directory of all versions, which also holds their upgrade files. */
@@ -244,7 +245,10 @@ class Deployment {
     if (injected !== undefined) return await this.#resume(injected)
     await checkReleases(this.#steps, this.#status)
     refusePlaceholders(this.#sources)
-    checkPlacements(this.#sources.definition.classes, this.#status)
+    const { classes } = this.#sources.definition
+    checkPlacements(classes, this.#status)
+    const hosts = new Set(classes.flatMap((one) => listHosts(one, this.#status)))
+    if (this.#steps.options.hostCheck !== false) refuseMissingSandbox([...hosts], this.#status)
     const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`
     this.#report.begin(directory, withdrawal === undefined ? [] : [withdrawn])
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)

@@ -206,10 +206,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         '--force',
         'with a service file: deploy a commit that lacks the changes of the running one, or that drops a failed "migrateOnce"'
       )
-      .option(
-        '--no-host-check',
-        'with a service file: do not ask the hosts about their secrets, permissions and stray files'
-      )
+      .option('--no-host-check', "do not check the hosts' sandboxes, secrets, permissions and stray files")
       .option('--migrate-on <peer>', 'with "migrateOnce": the host that runs it (default: that of the previous run)')
       .option(
         '--migrate-without <peer>',

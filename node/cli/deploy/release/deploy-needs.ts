@@ -11,17 +11,14 @@ import { type FleetUpgrades, ReleaseHistory } from '../../../authoring/applicati
 import type { ServiceFile } from '../../../authoring/application/service-file.ts'
 import { oneLine } from '../../../base/os/text-layout.ts'
 import { listUnusableVolumes } from '../../../peer/status/applications/unusable-volumes.ts'
-import { peerArgument } from '../../../peer/status/remedies/peer-remedies.ts'
-import { adviseOnSandbox, awaitsSandbox } from '../../../peer/status/remedies/permission-remedies.ts'
-import type { PeerStatus, Status } from '../../../peer/status/report/status.ts'
+import type { PeerStatus } from '../../../peer/status/report/status.ts'
 import { listTargets, type Target } from '../../applications/service-targets.ts'
 import type { FleetContext, FleetHost } from '../../context/context-file.ts'
 import type { Steps } from '../../fleet/steps.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import type { DeployOptions } from '../deploy-delivery.ts'
+import { RELEASE_ANYWAY, refuseMissingSandbox } from '../missing-sandbox.ts'
 import type { ReleaseOutput } from './release-output.ts'
-
-const RELEASE_ANYWAY = option('force', 'to release anyway', step('pass --no-host-check'))
 
 /** What one host lacks. */
 interface Lack {
@@ -108,15 +105,6 @@ function refuseFaultyVolumes({ settings: { name, volumes = {} } }: ServiceFile, 
   })
 }
 
-/** @throws Refusal HostNotPrepared if a host that is online would not install the release */
-function refuseMissingSandbox(targets: readonly Target[], status: Status): void {
-  const peers = targets.flatMap(({ peer }) => peer ?? []).filter((one) => !one.missed && awaitsSandbox(one))
-  const names = peers.map(({ peer }) => peerArgument(status, peer))
-  if (names.length === 0) return
-  const problem = `nothing was built, because bubblewrap is missing or broken on ${formatSome(names)}, and a peer installs no version without a sandbox`
-  throw new Refusal('HostNotPrepared', problem, { fix: [...adviseOnSandbox(names), RELEASE_ANYWAY] })
-}
-
 /**
  * A host that cannot be asked only causes a warning. Its peer makes the same checks before it stops anything.
  * @throws Refusal HostNotPrepared, with the commands for what is missing
@@ -131,7 +119,10 @@ export async function checkHostNeeds(
   const hasNeeds = (secrets ?? volumes) !== undefined || Object.keys(needs).length > 0
   if (steps.options.hostCheck === false) return
   const targets = listTargets(steps.context, fleet.status, service)
-  refuseMissingSandbox(targets, fleet.status)
+  refuseMissingSandbox(
+    targets.flatMap(({ peer }) => peer ?? []),
+    fleet.status
+  )
   if (!hasNeeds) return
   output.begin('checking the secrets and permissions of the hosts')
   const history = new ReleaseHistory(fleet, name)

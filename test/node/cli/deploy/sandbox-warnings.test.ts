@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { warnOfMissingSandbox } from '../../../../node/cli/deploy/sandbox-warnings.ts'
+import { warnOfMissingSandbox } from '../../../../node/cli/deploy/missing-sandbox.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { symlinkSync } from 'node:fs'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import { checkHostNeeds } from '../../../../node/cli/deploy/release/deploy-needs.ts'
@@ -28,14 +28,18 @@ describe('a peer whose host has no bubblewrap', function () {
     await call(1, 'insert', 7)
 
     client = await restart()
+    const upstart = (...args: string[]) =>
+      inProcess(fleet.directory, [...args, '--root', 'root.json', '--peer', daemon.addresses[0]!], 'upstart')
+    mkdirSync(join(fleet.directory, 'set/v2'), { recursive: true })
+    const sameAsDirect = `export { default } from ${JSON.stringify(join(FIXTURES, 'direct/upgrade.ts'))}`
+    writeFileSync(join(fleet.directory, 'set/v2/upgrade.ts'), sameAsDirect)
+    assert.match((await upstart('deploy', 'set')).error, /nothing was built, because bubblewrap is missing or broken/)
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'direct')))
     await until('it waits', async () => (await client.status()).objects['IntSet']!.why?.kind === 'provision')
     assert.equal(await call(1, 'contains', 7), true)
     await assert.rejects(call(2, 'contains', 7), { name: /Unavailable|Timeout|Misplaced/ })
     const status = await client.status()
     assert.partialDeepStrictEqual(status.objects['IntSet'], { version: 1, highest: 1, serving: true })
-    const upstart = (command: string) =>
-      inProcess(fleet.directory, [command, '--root', 'root.json', '--peer', daemon.addresses[0]!], 'upstart')
     assert.match((await upstart('status')).out, /installs no version without a sandbox.*sandbox=auto/s)
     const service = parseServiceFile('file', Buffer.from('name: Desk\ncommand: x\nhosts: each'))
     const checked = checkHostNeeds(
