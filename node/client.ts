@@ -8,6 +8,8 @@ import { createHash } from 'node:crypto'
 import { z } from 'zod'
 import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
+import type { Candidate } from '../src/overlay/routing/directory.ts'
+import { StatusDirectory } from '../src/overlay/routing/status-directory.ts'
 import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
 import { compareWithOldest } from '../src/supported-releases.ts'
@@ -17,12 +19,11 @@ import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
 import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
-import { hasDeclined } from '../src/wait-kinds.ts'
 import { readBounded } from './base/files/bounded-file.ts'
 import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
 import { type Calls, createCalls } from './peer/calls/connections.ts'
 import { Declarations } from './peer/calls/declarations.ts'
-import { absence, type CallCount, type Candidate, Router } from './peer/calls/router.ts'
+import { type CallCount, Router } from './peer/calls/router.ts'
 import { readSeed } from './peer/keys/operator-keys.ts'
 import { createPeerKey, localSeed, readPeerKey } from './peer/keys/peer-key.ts'
 import { peerOfAddress } from './peer/network/addresses.ts'
@@ -127,10 +128,6 @@ export interface Client {
   close(): Promise<void>
 }
 
-/** If the cached status is older than this, the next call triggers a refresh. */
-const STALE_MS = 5_000
-/** The maximum age of the cached status when no known peer serves the version that a call needs. */
-const UNSERVED_STALE_MS = 200
 /** The maximum age of the cached rosters. A roster never changes, but it can become disputed if a conflicting statement appears. */
 const ROSTERS_STALE_MS = 60_000
 /** The maximum age of the cached rosters while a call is waiting for an unknown roster. */
@@ -223,6 +220,7 @@ class LightClient implements Client {
   readonly #wires: Wires
   readonly #calls: Calls
   readonly #router: Router
+  readonly #directory: StatusDirectory
   readonly #seeds: ReadonlyMap<string, string[]>
   readonly #ticket: string | undefined
   readonly #end: () => Promise<void>
@@ -235,10 +233,6 @@ class LightClient implements Client {
   #status: Status | undefined
   /** The peers of the last status, which are tried if no configured peer responds. */
   #fallbacks: readonly PeerStatus[] = []
-  #statusAt = Number.NEGATIVE_INFINITY
-  #hostingCache:
-    | { status: Status | undefined; className: string; version: number; to: unknown; known: Candidate[] }
-    | undefined
   #requestedStatus: Promise<Status> | undefined
   /** The error from the last failed status request. */
   #refusal: unknown
@@ -260,20 +254,20 @@ class LightClient implements Client {
     this.#calls = createCalls({ wires, ticket: () => ticket })
     this.#seeds = seeds
     this.#end = end
+    const refresh = (): void => void this.#refreshStatus()
+    const directory = new StatusDirectory({ seeds, now: () => performance.now(), refresh })
+    this.#directory = directory
     this.#router = new Router({
       self: null,
       calls: this.#calls,
       reachable: (peer) => wires.reachable(peer),
       candidates: (className, version, to) => this.#candidates(className, version, to),
-      peersNamed: (name) =>
-        (this.#status?.peers ?? [])
-          .filter((one) => one.name === name && !one.left && !one.excluded)
-          .map(({ peer }) => peer),
+      peersNamed: (name) => directory.peersNamed(name),
       declaration: (call) => this.#declarations.find(call),
       roster: (group, number) => this.#roster(group, number),
-      absence: (className, version) => this.#absence(className, version),
-      isNonHost: (...asked) => this.#isNonHost(...asked),
-      isRemoved: (className, version) => this.#isRemoved(className, version)
+      absence: (className, version) => directory.absence(className, version),
+      isNonHost: (...asked) => directory.isNonHost(...asked),
+      isRemoved: (className, version) => directory.isRemoved(className, version)
     })
   }
 
@@ -486,7 +480,7 @@ class LightClient implements Client {
       const readPage: PageReader = async (head, from) => (await control.logPage(head, from)) as Status['log']
       return (await withWholeLog(abridged, readPage)) ?? (await this.#readStatus(await control.status()))
     })
-    this.#statusAt = performance.now()
+    this.#directory.update(this.#status)
     return this.#status
   }
 
@@ -543,90 +537,12 @@ class LightClient implements Client {
     throw new Refusal(worst.code, failures.map(({ message }) => message).join('; '), { cause: worst })
   }
 
-  #isRemoved(className: string, version: number): boolean {
-    if (this.#status?.directives === undefined) return false
-    const { classes = [] } = this.#status.log.find((one) => one.version === version) ?? {}
-    return classes.some(({ name, removed }) => name === className && removed === true)
-  }
-
-  /** Explains why a class or version does not exist, based on the upgrade log in the cached status. */
-  #absence(className: string, version: number): string | undefined {
-    const { log = [], fork = [] } = this.#status ?? {}
-    if (fork.length > 0) return undefined
-    const known = log.flatMap(({ version: number, classes }) => classes.map((one) => ({ ...one, version: number })))
-    return absence(className, version, known)
-  }
-
-  /** An older status may predate a change of labels, so the call then waits for the refresh that `#candidates` has begun. */
-  #isNonHost(className: string, version: number, id: string, begunAt: number): boolean {
-    const status = this.#status
-    if (status === undefined || this.#statusAt < begunAt - UNSERVED_STALE_MS) return false
-    const called = status.log.find((one) => one.version === version)?.classes.find(({ name }) => name === className)
-    const peer = status.peers.find((one) => one.peer === id)
-    if (called === undefined || peer === undefined) return false
-    const newest = status.log.findLast(({ classes }) => classes.some(({ object }) => object === called.object))!
-    return hasDeclined(peer, called.object, newest.version)
-  }
-
   #candidates(className: string, version: number, to: CallTarget['to']): Candidate[] {
-    const known = this.#hosting(className, version, to)
-    // While no known peer serves the version, each round of the router refreshes the status.
-    const served = known.some(({ serving, serves }) => serving && serves[0] <= version && version <= serves[1])
-    // Refreshing here lets a call that retries for a long time learn the new addresses of peers.
-    const ageMs = performance.now() - this.#statusAt
-    if (ageMs > STALE_MS || (!served && ageMs > UNSERVED_STALE_MS)) void this.#refreshStatus()
-    if (known.length > 0) return known
-    if (to === undefined && this.#isComingElsewhere(className, version)) return known
-    if (typeof to === 'object' && 'group' in to) {
-      // Only the status lists the members of a group, and a client that is not admitted to the fleet gets no status.
-      if (this.#status !== undefined || !isNotAdmitted(this.#refusal)) return known
+    const found = this.#directory.candidates(className, version, to)
+    const isForGroup = typeof to === 'object' && 'group' in to
+    // Only the status lists the members of a group, and a client that is not admitted to the fleet gets no status.
+    if (isForGroup && this.#status === undefined && isNotAdmitted(this.#refusal))
       throw new CallError('Forbidden', `${this.#refusal.message}; not executed`)
-    }
-    // The status names no suitable peer, but the configured peers may still serve the version. A call without a target tries
-    // only the first one, because their data may be separate.
-    const given = [...this.#seeds].filter(([peer]) => typeof to !== 'object' || peer === to.peer)
-    return (to === undefined ? given.slice(0, 1) : given).map(([peer, addresses]) => ({
-      peer,
-      addresses,
-      serving: true,
-      serves: [version, version] as const
-    }))
+    return found
   }
-
-  /** Whether other peers know the class, but the first configured peer will never host it. */
-  #isComingElsewhere(className: string, version: number): boolean {
-    const [first] = this.#seeds.keys()
-    const coming = this.#status === undefined ? [] : listCandidates(this.#status, className, version, 'any')
-    return coming.length > 0 && !coming.some(({ peer }) => peer === first)
-  }
-
-  /** Lists the peers that host a class. The last result is cached, because it stays the same until the status changes. */
-  #hosting(className: string, version: number, to: CallTarget['to']): Candidate[] {
-    const status = this.#status
-    const last = this.#hostingCache
-    const isSameCall = last?.className === className && last.version === version && last.to === to
-    if (isSameCall && last.status === status) return last.known
-    const known = status === undefined ? [] : listCandidates(status, className, version, to)
-    this.#hostingCache = { status, className, version, to, known }
-    return known
-  }
-}
-
-/** Returns the name of a class's object, which stays the same when the class is renamed. */
-const objectOf = ({ log = [] }: Partial<Pick<Status, 'log'>>, className: string, version: number): string =>
-  log.find((one) => one.version === version)?.classes.find(({ name }) => name === className)?.object ?? className
-
-function listCandidates(status: Status, className: string, version: number, to: CallTarget['to']): Candidate[] {
-  const object = objectOf(status, className, version)
-  const isAddressed = ({ peer, group, left, excluded, objects }: PeerStatus): boolean => {
-    // Only the peers that have data count, because the callee refuses such a call if there are several.
-    if (to === undefined) return !left && !excluded && objects[object]!.version > 0
-    return to === 'any' || ('peer' in to ? to.peer === peer : to.group === group)
-  }
-  return status.peers
-    .filter((peer) => Object.hasOwn(peer.objects, object) && isAddressed(peer))
-    .map(({ peer, addresses, objects }) => {
-      const { serving, lowest, highest } = objects[object]!
-      return { peer, addresses, serving, serves: [lowest, highest] }
-    })
 }

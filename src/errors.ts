@@ -179,6 +179,10 @@ export class CallError extends Error {
 export const notExecuted = (name: CallErrorName, message: string): CallError =>
   new CallError(name, message, { executed: 'no' })
 
+/** Names a call in the message of an error. */
+export const nameOf = (call: { class: string; method: string; version: number }): string =>
+  `${call.class}.${call.method}@${call.version}`
+
 export const CALL_ERROR_NAMES: ReadonlySet<string> = new Set(Object.keys(CALL_ERRORS))
 
 /** The reasons for rejecting an input, whether it comes from the network, a disk, the command line or a bundle. */

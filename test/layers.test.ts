@@ -23,7 +23,8 @@ const LAYERS = {
     'src/overlay/membership',
     'src/overlay/bundles',
     'src/overlay/rollout',
-    'src/overlay'
+    'src/overlay',
+    'src/overlay/routing'
   ],
   node: [
     'node/base/os',

@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
+import { memberOf } from '../../../src/overlay/routing/candidate-order.ts'
 import {
   type CallEnd,
   type ClientCall,
@@ -27,7 +28,6 @@ import type { Link } from '../../../src/versions/link.ts'
 import { currentContext } from '../../../src/versions/nested-calls.ts'
 import { removeTreeSync } from '../../base/files/removed-trees.ts'
 import { upgradeDirectories } from '../../base/files/upgrade-directories.ts'
-import { memberOf } from '../../peer/calls/router.ts'
 import type { ChainCode } from './chain-code.ts'
 import { listOwnEntries } from './chain-peer.ts'
 import { codeClock, findLongestTimerMs, hasProcessEnded, jump } from './code-clock.ts'

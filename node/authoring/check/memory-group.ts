@@ -1,11 +1,11 @@
 /** Runs a group of peers in memory, for `createTestGroup` and for the check. It routes the calls between their objects. */
 import { CallError } from '../../../src/errors.ts'
+import { memberOf } from '../../../src/overlay/routing/candidate-order.ts'
 import { MemoryNode, type MemorySurroundings } from '../../../src/spec/stages/memory-stage.ts'
 import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import type { GroupMember, Value } from '../../../src/versions/author-api.ts'
 import type { ChainCall, OutwardCall } from '../../../src/versions/chain-interface.ts'
-import { memberOf } from '../../peer/calls/router.ts'
 
 /** The code of one class, which all peers share. */
 export interface Lineage {

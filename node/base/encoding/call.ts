@@ -2,7 +2,7 @@
  * The representation of a call in transit (SPEC N21). The caller's router creates it, and the client, the server, the callee's
  * daemon and its host all pass on the same object. Only the calling program and the object's process decode the arguments.
  */
-import { CallError, notExecuted } from '../../../src/errors.ts'
+import { CallError, nameOf, notExecuted } from '../../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../../src/names.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../../src/versions/author-api.ts'
@@ -91,9 +91,6 @@ const MAX_ARGUMENTS = 256
 export const MAX_CALL_ID_LENGTH = 200
 export const MAX_TIMEOUT_MS = 86_400_000
 const ENTRY = /^[0-9a-f]{16}$/
-
-export const nameOf = ({ class: className, method, version }: Pick<Call, 'class' | 'method' | 'version'>): string =>
-  `${className}.${method}@${version}`
 
 /** Encodes the arguments. @throws CallError `PayloadTooLarge`, or `ApplicationError` if they are not plain values */
 export function encodeArguments(

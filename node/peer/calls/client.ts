@@ -2,9 +2,9 @@
  * The calling end of a wire (SPEC N8, N9). It multiplexes calls, applies credit-based flow control, enforces deadlines, and
  * determines the outcome of each call if the wire breaks.
  */
-import { CallError, type CallErrorName, type Executed } from '../../../src/errors.ts'
+import { CallError, type CallErrorName, type Executed, nameOf } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
-import { type Call, nameOf } from '../../base/encoding/call.ts'
+import type { Call } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, type Parts, sizeOf } from '../../base/encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'

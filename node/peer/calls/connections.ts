@@ -3,6 +3,7 @@
  * on demand and closes it after a period of inactivity.
  */
 import { CallError, notExecuted, Refusal } from '../../../src/errors.ts'
+import { CONNECT_MS, RETRY_AFTER_MS, WIRE_IDLE_MS } from '../../../src/overlay/routing/call-waits.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { Call, ReceivedCall } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
@@ -33,10 +34,6 @@ export interface CallsInit {
 
 const PROTOCOL = 'call/1.3.0'
 export const CALL_PROTOCOLS: readonly string[] = [PROTOCOL, EARLIER_PEER_PROTOCOL, EARLIER_CLIENT_PROTOCOL]
-/** The timeout for dialling and opening a wire. It is short enough to leave time for trying another replica. */
-const CONNECT_MS = 3_000
-/** The suggested retry delay for an unreachable peer, which may be restarting. */
-const UNREACHED_RETRY_MS = 200
 
 export const createCalls = (init: CallsInit): Calls => new Calls(init)
 
@@ -61,7 +58,7 @@ export class Calls {
     this.#init = init
     this.#head = init.head ?? (() => undefined)
     this.#headSeen = init.headSeen ?? (() => undefined)
-    const idleMs = init.idleMs ?? 60_000
+    const idleMs = init.idleMs ?? WIRE_IDLE_MS
     this.#endSweeps = repeat(idleMs / 4, () => this.#closeIdle(idleMs))
   }
 
@@ -172,7 +169,10 @@ export class Calls {
       opened = await this.#open(peer, addresses)
     } catch (error) {
       this.#init.unreached?.(peer)
-      throw new CallError('Unavailable', (error as Error).message, { retryAfterMs: UNREACHED_RETRY_MS, cause: error })
+      throw new CallError('Unavailable', (error as Error).message, {
+        retryAfterMs: RETRY_AFTER_MS.unreachedPeer,
+        cause: error
+      })
     }
     if (this.#isClosed) opened.wire.abort('this peer is stopping')
     const client = new CallClient(opened, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {

@@ -5,11 +5,19 @@
  */
 
 import { z } from 'zod'
-import { CALL_ERROR_NAMES, CallError, decodeError, type Executed, encodeError, Refusal } from '../../../src/errors.ts'
+import {
+  CALL_ERROR_NAMES,
+  CallError,
+  decodeError,
+  type Executed,
+  encodeError,
+  nameOf,
+  Refusal
+} from '../../../src/errors.ts'
 import { headSchema } from '../../../src/overlay/protocol/record.ts'
 import { MAX_TICKET_BYTES } from '../../../src/trust/ticket.ts'
 import { validated } from '../../../src/validation.ts'
-import { type Call, faultIn, isWithin, MAX_PAYLOAD_BYTES, MAX_TIMEOUT_MS, nameOf } from '../../base/encoding/call.ts'
+import { type Call, faultIn, isWithin, MAX_PAYLOAD_BYTES, MAX_TIMEOUT_MS } from '../../base/encoding/call.ts'
 import { decode, decodeFirst } from '../../base/encoding/cbor.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { frameOf, frameWith, type Parts } from '../../base/encoding/frames.ts'

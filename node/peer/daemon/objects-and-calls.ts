@@ -7,6 +7,14 @@ import { shortPeer } from '../../../src/format.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
+import {
+  entryOf,
+  isServedElsewhere,
+  listHosts,
+  mayHostForCaller,
+  versionsOf,
+  viewDirectory
+} from '../../../src/overlay/routing/view-directory.ts'
 import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
@@ -24,18 +32,6 @@ import { OperatorCalls } from './calls/operator-calls.ts'
 import { outgoingCallsOf } from './calls/outgoing-calls.ts'
 import { RouteWords, type WantedWords } from './calls/route-words.ts'
 import { type IsFailure, ServedCalls, type ServedCallsInit } from './calls/served-calls.ts'
-import {
-  absenceOf,
-  candidates,
-  entryOf,
-  isNonHost,
-  isRemoved,
-  isServedElsewhere,
-  listHosts,
-  mayHostForCaller,
-  peersNamed,
-  versionsOf
-} from './calls/service-directory.ts'
 import { readHttpStatus } from './calls/tunnelled-requests.ts'
 import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
@@ -339,6 +335,7 @@ function createRouter(
   isFailure: IsFailure
 ): Router {
   return new Router({
+    ...viewDirectory(core),
     self: core.id,
     calls,
     local,
@@ -348,14 +345,8 @@ function createRouter(
       return status !== undefined && isFailure(core.resolve(className, version)?.object ?? className, status)
     },
     reachable: (peer) => network.reachable(peer),
-    candidates: (className, version, to) => candidates(core, className, version, to),
-    peersNamed: (name) => peersNamed(core, name),
     ownCandidates: (className, version) => locality.ownCandidates(className, version),
-    roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
-    absence: (className, version) => absenceOf(core, className, version),
-    isNonHost: (className, version, peer) => isNonHost(core, className, version, peer),
-    isRemoved: (className, version) => isRemoved(core, className, version),
     declaration: (call) => core.resolve(call.class, call.version)?.upgrade.interface.methods[call.method]
   })
 }

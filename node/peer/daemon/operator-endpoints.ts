@@ -5,6 +5,7 @@
 
 import { timingSafeEqual } from 'node:crypto'
 import { Refusal } from '../../../src/errors.ts'
+import { heldEntry } from '../../../src/overlay/routing/view-directory.ts'
 import { checkFindingsAccess } from '../../../src/trust/findings-access.ts'
 import { openForcedRestart } from '../../../src/trust/forced-restart.ts'
 import { RELEASE } from '../../base/startup/package.ts'
@@ -23,7 +24,6 @@ import { describePage, type StatusInit, statusOf } from '../status/report/status
 import type { PageReader } from '../status/report/whole-log.ts'
 import { RolloutProgress } from '../status/rollout/rollout-progress.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
-import { heldEntry } from './calls/service-directory.ts'
 import { DashboardPort } from './dashboard-port.ts'
 import { FleetHistory } from './history/fleet-history.ts'
 import type { TicketService } from './joining/ticket-service.ts'

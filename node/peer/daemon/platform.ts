@@ -3,10 +3,11 @@
  * Every peer has the whole platform. `node/platform/daemon.ts` implements this interface.
  */
 
+import type { Candidate } from '../../../src/overlay/routing/directory.ts'
 import type { GroupMember } from '../../../src/versions/author-api.ts'
 import type { Call } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
-import type { Candidate, Router } from '../calls/router.ts'
+import type { Router } from '../calls/router.ts'
 import type { OwnProblem } from '../status/problems/kinds.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import type { Monitors } from './monitors.ts'

@@ -1,7 +1,7 @@
 /** SPEC N27: seats that each belong to one member, while members restart, and when a newer roster takes over. */
 import assert from 'node:assert/strict'
 import OwnedSeats from '../../../examples/seats/v1/owned-seats.ts'
-import { memberOf } from '../../../node/peer/calls/router.ts'
+import { memberOf } from '../../../src/overlay/routing/candidate-order.ts'
 import type { ObjectContext } from '../../../src/versions/author-api.ts'
 import { MemoryStore } from '../../src/versions/memory-store.ts'
 

@@ -6,14 +6,15 @@
 
 import type { Logger } from 'pino'
 import { errorMessage } from '../../../../src/error-codes.ts'
-import { CallError, type ServedRange } from '../../../../src/errors.ts'
+import { CallError, nameOf, type ServedRange } from '../../../../src/errors.ts'
+import { RETRY_AFTER_MS } from '../../../../src/overlay/routing/call-waits.ts'
+import type { Candidate } from '../../../../src/overlay/routing/directory.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import { APPLICATION_ERRORS, mayBePlaced, place } from '../../../../src/versions/placement.ts'
-import { type Call, checkCall, nameOf } from '../../../base/encoding/call.ts'
+import { type Call, checkCall } from '../../../base/encoding/call.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { Calls } from '../../calls/connections.ts'
-import type { Candidate } from '../../calls/router.ts'
 import type { CallerSidePlan, Host, PassedDelegateCall } from '../../process-protocol/host.ts'
 import type { BundlePath } from '../../processes/chain-plan.ts'
 import type { CallerSideCount } from '../../status/report/status.ts'
@@ -26,8 +27,6 @@ const MAX_PLACEMENTS = 4
 const MAX_CACHE_ENTRIES = 1_000
 /** If an object does not use the SOs that were moved into its process, the SOs are moved again after this many milliseconds. */
 const MOVE_AGAIN_MS = 10_000
-/** The suggested retry delay while a bundle is being fetched or the callee is changing versions, in milliseconds. */
-const RETRY_MS = 200
 
 interface KnownVersions {
   readonly object: string
@@ -296,7 +295,7 @@ const statelessKey = (versions: readonly LineageVersion[], { version, method }: 
   `${versions.find((one) => one.version === version)?.entry.hash} ${method}`
 
 const unavailable = (message: string): CallError =>
-  new CallError('Unavailable', `${message}; not executed`, { retryAfterMs: RETRY_MS })
+  new CallError('Unavailable', `${message}; not executed`, { retryAfterMs: RETRY_AFTER_MS.missingAdapter })
 
 /** Builds the same error that the callee would return for a version that it does not serve. */
 function notServed({ candidate, call }: PlaceableCall, [low, high]: ServedRange, reason: string): CallError {

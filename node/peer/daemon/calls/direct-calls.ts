@@ -1,12 +1,12 @@
 /** Implements the calls that the platform makes on its own account. */
 
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
+import { candidates, entryOf, listHosts, peersNamed } from '../../../../src/overlay/routing/view-directory.ts'
 import type { Calls } from '../../calls/connections.ts'
 import { callLocally, Router } from '../../calls/router.ts'
 import type { Serve } from '../../calls/server.ts'
 import type { DirectCalls } from '../platform.ts'
 import type { Locality } from './locality.ts'
-import { candidates, entryOf, listHosts, peersNamed } from './service-directory.ts'
 
 export function createDirectCalls(
   { core, network }: { core: PeerQueries; network: { reachable(peer: string): boolean } },

@@ -2,31 +2,26 @@
  * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
-import { attempt, CallError, notExecuted, Refusal } from '../../../../src/errors.ts'
+import { attempt, CallError, nameOf, notExecuted, Refusal } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../../../src/overlay/rollout/hosted-objects.ts'
+import { ADAPTER_START_MS, maxWaitMs, RETRY_AFTER_MS } from '../../../../src/overlay/routing/call-waits.ts'
+import { removedError, unknownClass } from '../../../../src/overlay/routing/directory.ts'
+import { absenceOf, isRemoved, knownClasses } from '../../../../src/overlay/routing/view-directory.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../../src/remedy.ts'
 import { isLater, type Ticket } from '../../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../../src/upgrade/access-control.ts'
 import { noSuchMethod } from '../../../../src/versions/link.ts'
-import { type CallSignal, nameOf, type ReceivedCall } from '../../../base/encoding/call.ts'
+import type { CallSignal, ReceivedCall } from '../../../base/encoding/call.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
-import { removedError, unknownClass } from '../../calls/router.ts'
 import type { AnsweredCount } from '../../status/report/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
 import type { Locality } from './locality.ts'
-import { maxWaitMs } from './object-service.ts'
-import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
-/**
- * The longest wait for a future SO if the caller could run the SO itself, in milliseconds. It is long enough to start an SO
- * whose code is already on this peer.
- */
-const START_MS = 1_000
 /**
  * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. It is longer than a caller
  * is willing to keep retrying one peer.
@@ -176,7 +171,9 @@ export class IncomingCalls {
     checkNotCancelled(signal)
     if (resolved === undefined) {
       this.#checkMisplaced(object, version)
-      throw new CallError('Unavailable', unknownClass(className, version, knownClasses(peer)), { retryAfterMs: 500 })
+      throw new CallError('Unavailable', unknownClass(className, version, knownClasses(peer)), {
+        retryAfterMs: RETRY_AFTER_MS.unknownVersion
+      })
     }
     if (!peer.objects.has(resolved.object)) {
       const hosted = [...peer.objects.keys()].join(', ') || 'no object'
@@ -209,7 +206,7 @@ export class IncomingCalls {
     if (isReached() === undefined) {
       post({ type: 'wanted', object, version })
       const waitMs = maxWaitMs(deadline - performance.now())
-      const boundMs = call.object === undefined ? waitMs : this.#canStartNext(object) ? START_MS : 0
+      const boundMs = call.object === undefined ? waitMs : this.#canStartNext(object) ? ADAPTER_START_MS : 0
       await changes.until(isReached, Math.min(waitMs, boundMs), signal)
       checkNotCancelled(signal)
       this.#checkRemoved(call)
@@ -224,7 +221,9 @@ export class IncomingCalls {
       current === null
         ? `is not installed here yet${why}`
         : `runs version ${current.version} here and has not started the adapter for version ${version} yet`
-    throw new CallError('Unavailable', `${object} ${state}; not executed`, { retryAfterMs: 200 })
+    throw new CallError('Unavailable', `${object} ${state}; not executed`, {
+      retryAfterMs: RETRY_AFTER_MS.missingAdapter
+    })
   }
 
   /** Returns true if the next version has a future simulation object and its bundle is on this peer. */

@@ -1,21 +1,21 @@
 /** Keeps a call without a target with its data (SPEC N29). */
 
-import { CallError } from '../../../../src/errors.ts'
+import { CallError, nameOf } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { Candidate } from '../../../../src/overlay/routing/directory.ts'
+import { candidates, findHosts } from '../../../../src/overlay/routing/view-directory.ts'
 import {
   DESCRIPTION_FILE,
   findWrittenDescription
 } from '../../../../src/upgrade/application/application-description.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
-import { type Call, nameOf } from '../../../base/encoding/call.ts'
+import type { Call } from '../../../base/encoding/call.ts'
 import type { Bundles } from '../../bundles/bundles.ts'
-import type { Candidate } from '../../calls/router.ts'
 import { haveSameData, ROUTING_FILE, readSharing, type Sharing, sharesData } from '../../calls/sharing.ts'
 import type { PeerChanges } from '../peer-changes.ts'
-import { candidates, findHosts } from './service-directory.ts'
 
 export interface LocalityInit {
   core: PeerQueries

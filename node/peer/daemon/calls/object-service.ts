@@ -5,6 +5,12 @@
 
 import { CallError, notExecuted } from '../../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
+import {
+  MAX_WAIT_MS,
+  maxWaitMs,
+  RETRY_AFTER_MS,
+  WAIT_WITH_REPLICAS_MS
+} from '../../../../src/overlay/routing/call-waits.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import type { CallSignal } from '../../../base/encoding/call.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
@@ -20,19 +26,6 @@ import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
 /** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest call. */
 const MAX_WAITING = 1024
-/** The longest wait for an object, a log entry or a bundle. After that, the caller is told to try a replica. */
-const MAX_WAIT_MS = 5_000
-
-/** The longest wait if another member of the group is serving, since callers can use that member instead. */
-const WAIT_WITH_REPLICAS_MS = 100
-
-/** The time reserved for the response, which must arrive before the caller's deadline. */
-const MARGIN_MS = 100
-
-/** Returns how long a call may wait, given the time that remains until its deadline. */
-export function maxWaitMs(leftMs: number): number {
-  return Math.max(1, Math.min(MAX_WAIT_MS, leftMs - Math.max(0.2 * leftMs, MARGIN_MS)))
-}
 
 /** Returns true if a call continues an HTTP request that is already in progress. A stopping object still accepts such calls. */
 function isContinued({ method, args }: HostCall): boolean {
@@ -124,7 +117,7 @@ export class CallQueue {
 
   #unavailable(why: string): CallError {
     return new CallError('Unavailable', `${this.#object} is not serving right now: ${why}; not executed`, {
-      retryAfterMs: 100
+      retryAfterMs: RETRY_AFTER_MS.stoppedObject
     })
   }
 }

@@ -1,7 +1,8 @@
 /** Decides when a starting peer accepts the connections that systemd has queued for a listener. */
+
+import { candidates } from '../../../../src/overlay/routing/view-directory.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import type { RunningCore } from '../running-core.ts'
-import { candidates } from './service-directory.ts'
 
 /** After this time the connections are accepted anyway, so that their clients get an error instead of waiting for a broken object. */
 const START_MS = 30_000

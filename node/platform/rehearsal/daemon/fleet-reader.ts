@@ -3,10 +3,11 @@
 import { randomUUID } from 'node:crypto'
 import { CallError } from '../../../../src/errors.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
+import type { Candidate } from '../../../../src/overlay/routing/directory.ts'
 import type { GroupMember } from '../../../../src/versions/author-api.ts'
 import type { Call } from '../../../base/encoding/call.ts'
 import { Encoded } from '../../../base/encoding/encoded-value.ts'
-import type { Candidate, Router } from '../../../peer/calls/router.ts'
+import type { Router } from '../../../peer/calls/router.ts'
 import type { DirectCalls } from '../../../peer/daemon/platform.ts'
 import type { FleetAccess, FleetReply, FleetRequest, Withheld } from '../fleet/fleet-access.ts'
 

@@ -1,12 +1,20 @@
 /** Looks up which peers host a class and which versions they serve, using the records that this peer holds. */
-import { Refusal } from '../../../../src/errors.ts'
-import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
-import { hasLeft, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
-import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
-import type { CallTarget, GroupMember } from '../../../../src/versions/author-api.ts'
-import { hasDeclined } from '../../../../src/wait-kinds.ts'
-import type { Candidate } from '../../calls/router.ts'
-import { absence, type KnownClass } from '../../calls/router.ts'
+import { Refusal } from '../../errors.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import type { CallTarget, GroupMember } from '../../versions/author-api.ts'
+import { hasDeclined } from '../../wait-kinds.ts'
+import type { PeerQueries } from '../peer-queries.ts'
+import { hasLeft, type PeerRecord } from '../protocol/record.ts'
+import { absence, type Candidate, type Directory, type KnownClass } from './directory.ts'
+
+export const viewDirectory = (peer: PeerQueries): Directory => ({
+  candidates: (className, version, to) => candidates(peer, className, version, to),
+  peersNamed: (name) => peersNamed(peer, name),
+  roster: (group, number) => peer.statements.roster(group, number),
+  absence: (className, version) => absenceOf(peer, className, version),
+  isNonHost: (className, version, id) => isNonHost(peer, className, version, id),
+  isRemoved: (className, version) => isRemoved(peer, className, version)
+})
 
 /** Returns the peers that match `to` and host the class, including this peer. A version counts as served if a call would start it. */
 export function candidates(peer: PeerQueries, className: string, version: number, to: CallTarget['to']): Candidate[] {
@@ -62,7 +70,7 @@ export function listHosts(
 }
 
 /** Whether the record of a peer shows that it neither hosts a class nor is going to. */
-export function isNonHost(peer: PeerQueries, className: string, version: number, id: string): boolean {
+function isNonHost(peer: PeerQueries, className: string, version: number, id: string): boolean {
   const found = versionsOf(peer, className, version)
   // A peer that is starting has no record yet, and has not loaded its objects.
   const published = peer.view.get(id)
