@@ -18,7 +18,7 @@ import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { STATE_FILE } from '../../base/sqlite/object-state.ts'
 import { SQLITE_BUSY, sqliteCodeOf } from '../../base/sqlite/sqlite.ts'
-import { storeFile } from '../../peer/store/data-directory.ts'
+import { isDirectoryLocked, storeFile } from '../../peer/store/data-directory.ts'
 import { readStoredPeer } from '../../peer/store/stored-peer.ts'
 import { buildLog, toLogEntry } from '../pack/parent-files.ts'
 
@@ -203,24 +203,19 @@ function checkVersion(
  * @throws Refusal Locked if the peer is running
  */
 function keepStopped(data: string): () => void {
+  const fix = [
+    option('repair', null, step('stop the peer')),
+    option('repair', 'to keep it running', step('make a copy to pass instead', upstart`backup DIR --data ${data}`))
+  ]
+  const running = (cause?: unknown): Refusal => new Refusal('Locked', `${data}: the peer is running`, { fix, cause })
+  if (isDirectoryLocked(data)) throw running()
   const database = new DatabaseSync(storeFile(data), { readOnly: true, timeout: 0 })
   try {
     database.exec('BEGIN')
     database.prepare('SELECT count(*) FROM sqlite_schema').get()
   } catch (cause) {
     database.close()
-    if (sqliteCodeOf(cause) === SQLITE_BUSY)
-      throw new Refusal('Locked', `${data}: the peer is running`, {
-        fix: [
-          option('repair', null, step('stop the peer')),
-          option(
-            'repair',
-            'to keep it running',
-            step('make a copy to pass instead', upstart`backup DIR --data ${data}`)
-          )
-        ],
-        cause
-      })
+    if (sqliteCodeOf(cause) === SQLITE_BUSY) throw running(cause)
     // The peer was killed and left a journal, which a read-only connection cannot roll back. The journal is copied with the
     // store, and SQLite rolls it back when the copy is opened.
     return () => undefined

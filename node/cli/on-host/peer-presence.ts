@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { sqliteCodeOf } from '../../base/sqlite/sqlite.ts'
 import { ProcessRecords } from '../../peer/processes/orphans.ts'
-import { storeFile, tryLock } from '../../peer/store/data-directory.ts'
+import { isDirectoryLocked, storeFile, tryLock } from '../../peer/store/data-directory.ts'
 
 /** SQLITE_CORRUPT and SQLITE_NOTADB. SQLite reads a file only after locking it, so these errors show that the lock was free. */
 const DAMAGED: readonly unknown[] = [11, 26]
@@ -16,6 +16,7 @@ const DAMAGED: readonly unknown[] = [11, 26]
 export function isStoreLocked(data: string): boolean {
   // No peer runs on a missing or empty store, and SQLite would create a new one.
   if ((statSync(storeFile(data), { throwIfNoEntry: false })?.size ?? 0) === 0) return false
+  if (isDirectoryLocked(data)) return true
   try {
     using lock = tryLock(storeFile(data), statSync(data), data)
     return lock === undefined

@@ -11,6 +11,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, system } from '../../../src/remedy.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { move, moveDurably, refuseLink } from '../../base/files/directories.ts'
+import { tryLockDirectory } from '../../base/files/directory-lock.ts'
 import { syncNow } from '../../base/files/file-sync.ts'
 import { canReach, type Owner, withRightsOf } from '../../base/files/owner-rights.ts'
 import { removeFile, removeTreeSync } from '../../base/files/removed-trees.ts'
@@ -95,6 +96,15 @@ export function ownDirectory(directory: string, user = process.geteuid?.()): voi
     })
   }
   finishRestore(directory)
+}
+
+/**
+ * Whether a process has locked the directory for its store. Ask this before you open the store with SQLite: a program that embeds
+ * a peer loses SQLite's lock by merely reading the file, and SQLite would then roll back the commit that the peer is writing.
+ */
+export function isDirectoryLocked(directory: string): boolean {
+  using lock = tryLockDirectory(directory, 'shared')
+  return lock === undefined
 }
 
 /** The files through which a command on this host takes a turn. A restore leaves them alone, because it may run within a turn. */
@@ -328,7 +338,7 @@ export function recordOwner(directory: string): void {
   }
 }
 
-/** Describes the process that holds the store's lock. This is only for messages, because SQLite does the actual locking. */
+/** Describes the process that holds the store's lock. This is only for messages. */
 export function ownerOf(directory: string): string {
   const file = join(directory, OWNER)
   const pid = existsSync(file) ? readFileSync(file, 'utf8').trim() : ''

@@ -1,6 +1,6 @@
 /**
  * The daemon's durable store: a transactional map from keys to plain values, built on node:sqlite (SPEC D1 to D7). The process
- * that has the store open owns the data directory, because SQLite's exclusive lock keeps all other processes out.
+ * that has the store open owns the data directory, because it has locked both the directory and the database.
  */
 import { accessSync, constants, statSync } from 'node:fs'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
@@ -8,6 +8,7 @@ import { crc32 } from 'node:zlib'
 import { Refusal } from '../../../src/errors.ts'
 import type { Persist } from '../../../src/overlay/protocol/events.ts'
 import { decode, encode } from '../../base/encoding/cbor.ts'
+import { tryLockDirectory } from '../../base/files/directory-lock.ts'
 import { lacksSpace, obstacle } from '../../base/os/system-errors.ts'
 import {
   isCausedByFullDisk,
@@ -62,6 +63,8 @@ const DAMAGE = new Set([1, 11, 24, 26])
  */
 export function openStore(directory: string, isReplaceable: (key: string) => boolean = () => false): Store {
   ownDirectory(directory)
+  using locked = new DisposableStack()
+  if (locked.use(tryLockDirectory(directory, 'exclusive')) === undefined) throw inUse(directory)
   const reserve = new DiskReserve(directory)
   const open = () => {
     try {
@@ -74,6 +77,7 @@ export function openStore(directory: string, isReplaceable: (key: string) => boo
   }
   const store = withReserve(reserve, open)
   reserve.restore()
+  store.closedLast.use(locked.move())
   return store
 }
 
@@ -123,6 +127,8 @@ interface Row {
  */
 class SqliteStore implements Store {
   readonly damaged = new Set<string>()
+  /** What `close` releases after the database. */
+  readonly closedLast = new DisposableStack()
   readonly #directory: string
   readonly #file: string
   readonly #reserve: DiskReserve
@@ -182,6 +188,7 @@ class SqliteStore implements Store {
 
   close(): void {
     if (this.#database.isOpen) this.#database.close()
+    this.closedLast.dispose()
   }
 
   #write(keys: string[], rows: Row[], sums: Map<string, number>): void {
@@ -282,13 +289,7 @@ class SqliteStore implements Store {
     } catch (error) {
       const code = sqliteCodeOf(error)
       if (code === undefined) throw error
-      if (code === SQLITE_BUSY) {
-        const text = `${this.#directory} is in use by ${ownerOf(this.#directory)}`
-        throw new Refusal('Locked', text, {
-          fix: 'stop that process, or use another data directory for this peer',
-          cause: error
-        })
-      }
+      if (code === SQLITE_BUSY) throw inUse(this.#directory, error)
       if (isCausedByFullDisk(error, this.#directory)) throw noSpace(this.#file, error)
       if (code === READ_ONLY) throw this.#readOnly(error as Error)
       if (code === SQLITE_INPUT_OUTPUT) throw this.#diskFailure((error as Error).message, error)
@@ -297,6 +298,12 @@ class SqliteStore implements Store {
     }
   }
 }
+
+const inUse = (directory: string, cause?: unknown): Refusal =>
+  new Refusal('Locked', `${directory} is in use by ${ownerOf(directory)}`, {
+    fix: 'stop that process, or use another data directory for this peer',
+    cause
+  })
 
 const noSpace = (file: string, cause: unknown): Refusal =>
   new Refusal('NoSpace', `no space left for ${file}`, { fix: 'free up some space and try again', cause })

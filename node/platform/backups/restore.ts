@@ -22,6 +22,7 @@ import { distrustCopy, mergeCopies } from '../../library/replicated/restored-cop
 import { endSurvivors } from '../../peer/processes/orphans.ts'
 import {
   enterRestored,
+  isDirectoryLocked,
   lockRestore,
   noteRestore,
   noteServiceRestore,
@@ -265,6 +266,12 @@ function checkReplaced(data: string, replace: boolean, service: string | undefin
 function lockStore(data: string): () => void {
   const file = storeFile(data)
   if (!existsSync(file)) return () => undefined
+  const running = (cause?: unknown): Refusal =>
+    new Refusal('Locked', `the peer of ${data} is running`, {
+      fix: 'stop the peer before you restore the backup',
+      cause
+    })
+  if (isDirectoryLocked(data)) throw running()
   // Use SQLite directly rather than `openStore`, because the store may be damaged, which is a common reason to restore.
   const database = new DatabaseSync(file, { timeout: 0 })
   try {
@@ -272,10 +279,7 @@ function lockStore(data: string): () => void {
   } catch (cause) {
     if (sqliteCodeOf(cause) === SQLITE_BUSY) {
       database.close()
-      throw new Refusal('Locked', `the peer of ${data} is running`, {
-        fix: 'stop the peer before you restore the backup',
-        cause
-      })
+      throw running(cause)
     }
   }
   return () => database.close()
