@@ -18,6 +18,7 @@ import { describeForcedStops } from '../../peer/status/applications/forced-stops
 import { describeEvictions } from '../../peer/status/applications/kept-copies.ts'
 import { listRehearsals } from '../../peer/status/report/rehearsal-status.ts'
 import type { Forecast, PeerStatus, Status } from '../../peer/status/report/status.ts'
+import type { Review, WaitResult } from '../../peer/status/rollout/outcome.ts'
 import type { Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
 import { type Answer, EXIT_CODES, noteLines, withNotes } from '../command-output.ts'
@@ -25,15 +26,7 @@ import { askEach, dialAddresses } from '../connection.ts'
 import { describeDashboard } from '../fleet/dashboard-address.ts'
 import { describeSomeListeners, listServiceUrls, type OpenListener } from '../fleet/service-urls.ts'
 import type { Steps } from '../fleet/steps.ts'
-import {
-  acceptsFollowers,
-  describeFollowers,
-  type Review,
-  type WaitOptions,
-  type WaitResult,
-  wait,
-  withoutOffline
-} from '../monitoring/wait.ts'
+import { acceptsFollowers, describeFollowers, type WaitOptions, wait, withoutOffline } from '../monitoring/wait.ts'
 import { listDataWaits, listRunWaits } from '../monitoring/wait-progress.ts'
 import { readRoot } from '../options.ts'
 import { openPeerProgress, type PeerProgress } from '../peer-progress.ts'

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import { describePeer } from '../../../../node/cli/monitoring/explain.ts'
 import { statusText } from '../../../../node/cli/monitoring/status-text.ts'
-import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
 import { forecastDeployment } from '../../../../node/cli/rollout/obstacles.ts'
 import { outcomeOf } from '../../../../node/peer/daemon/history/rollout-outcome.ts'
 import { assess } from '../../../../node/peer/status/problems/assessment.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { forecastFields } from '../../../../node/peer/status/rollout/forecast.ts'
+import { readOutcome } from '../../../../node/peer/status/rollout/outcome.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 

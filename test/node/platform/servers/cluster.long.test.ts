@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
+import { readOutcome } from '../../../../node/peer/status/rollout/outcome.ts'
 import { finishTarget } from '../../../../src/statements/statement.ts'
 import { LiveFleet } from '../../../harness/fleet.ts'
 import { ToyCluster } from './toy-cluster.ts'

@@ -1,7 +1,7 @@
 /** A release that refuses every order, on simulated peers with the product's own status and commands (SPEC S65). */
 import assert from 'node:assert/strict'
 import { isBlamed } from '../../../../node/cli/deploy/deploy-halt.ts'
-import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
+import { readOutcome } from '../../../../node/peer/status/rollout/outcome.ts'
 import { OBJECT } from './chronicle.ts'
 import { ApplicationCommands } from './commands.ts'
 import { ApplicationSite } from './site.ts'

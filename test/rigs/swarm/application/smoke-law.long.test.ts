@@ -1,7 +1,7 @@
 /** Smoke tests on simulated peers, with the product's own status and commands (SPEC L53). The laws of the swarm apply throughout. */
 import assert from 'node:assert/strict'
 import { isBlamed } from '../../../../node/cli/deploy/deploy-halt.ts'
-import { readOutcome } from '../../../../node/cli/monitoring/wait.ts'
+import { readOutcome } from '../../../../node/peer/status/rollout/outcome.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { shortenWaitingTimes } from '../../../../src/waiting-times.ts'
 import { OBJECT } from './chronicle.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readOutcome, Settling } from '../../../../../node/cli/monitoring/wait.ts'
+import { readOutcome, Settling } from '../../../../../node/peer/status/rollout/outcome.ts'
 import { GOOD, MINUTE, type Requests, Shop } from './two-host-shop.ts'
 
 const BEFORE: Requests = { ...GOOD, 'GET /report': [5, 200], 'GET /rooms/7/poll': [5, 200] }

@@ -1,6 +1,6 @@
 /** Which failed requests of a canary make its version the suspect, so that `--undo-on-failure` rolls it back. */
 import assert from 'node:assert/strict'
-import { readOutcome, Settling } from '../../../../../node/cli/monitoring/wait.ts'
+import { readOutcome, Settling } from '../../../../../node/peer/status/rollout/outcome.ts'
 import { MINUTE, type Requests, Shop } from './two-host-shop.ts'
 
 const HEALTH: Requests = { 'GET /health': [5, 200] }

@@ -1,7 +1,7 @@
 /** A release that breaks one route, whose requests are too few to move the error rate. */
 import assert from 'node:assert/strict'
 import { isBlamed } from '../../../../../node/cli/deploy/deploy-halt.ts'
-import { readOutcome } from '../../../../../node/cli/monitoring/wait.ts'
+import { readOutcome } from '../../../../../node/peer/status/rollout/outcome.ts'
 import { canary, guard } from '../../../../../src/schedule/dsl.ts'
 import { HOSTS } from '../../../../src/overlay/rollout/service-hosts.ts'
 import { MINUTE, type Requests, Shop } from './two-host-shop.ts'

@@ -1,7 +1,7 @@
 /** The alarms about the requests of an application, in the status of both of its hosts. */
 
 import assert from 'node:assert/strict'
-import { readOutcome, Settling } from '../../../../../node/cli/monitoring/wait.ts'
+import { readOutcome, Settling } from '../../../../../node/peer/status/rollout/outcome.ts'
 import { routeOf } from '../../../../../src/overlay/protocol/route-window.ts'
 import { HOSTS } from '../../../../src/overlay/rollout/service-hosts.ts'
 import { assessed } from '../../../cli/fake-fleet.ts'

@@ -1,8 +1,8 @@
 /** What counts as one route, what leaves the host of it, and which refusals halt a release. */
 import assert from 'node:assert/strict'
 import { isBlamed } from '../../../../../node/cli/deploy/deploy-halt.ts'
-import { readOutcome } from '../../../../../node/cli/monitoring/wait.ts'
 import { createMask } from '../../../../../node/peer/processes/secret-mask.ts'
+import { readOutcome } from '../../../../../node/peer/status/rollout/outcome.ts'
 import { HOSTS } from '../../../../src/overlay/rollout/service-hosts.ts'
 import { MINUTE, type Requests, Shop } from './two-host-shop.ts'
 
