@@ -6,7 +6,7 @@ import { peerIdOf, privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import type { Trust } from '../../../../src/trust/trust.ts'
 import type { PeerKey } from '../../keys/peer-key.ts'
 import { Network } from '../network.ts'
-import { BorrowedTransport } from './borrowed-transport.ts'
+import { BorrowedTransport, type Obstacle } from './borrowed-transport.ts'
 import type { UpstartComponents } from './components.ts'
 import { KeptNeighbours } from './kept-neighbours.ts'
 import { isLocal } from './node-addresses.ts'
@@ -23,6 +23,7 @@ export class BorrowedNetwork {
   readonly #isConfined: boolean
   readonly #needed = Promise.withResolvers<void>()
   readonly #nodeRuns = Promise.withResolvers<void>()
+  #contacts: NodeContacts | undefined
 
   /** @throws Refusal Usage if the node's key is unfit, or if strangers could call an open fleet */
   constructor(node: UpstartComponents, { fleet, isPrivate }: Trust, allowAnyCaller: boolean) {
@@ -55,8 +56,14 @@ export class BorrowedNetwork {
     this.#nodeRuns.resolve()
   }
 
+  /** Returns the members with which the node has had only connections that the peer may not use. */
+  listBlocked(): (Obstacle & { peer: string })[] {
+    return this.#contacts?.listBlocked() ?? []
+  }
+
   async openNetwork(): Promise<Network> {
     const contacts = new NodeContacts(this.#node, this.transport, this.#isConfined)
+    this.#contacts = contacts
     const network = new Network({ fleet: this.#fleet }, this.transport, this.neighbours, () => undefined, contacts)
     await network.open()
     return network

@@ -1,6 +1,6 @@
 /**
  * Implements `Transport` on the libp2p node of another program (SPEC N40). The connections belong to that program, so this class
- * never closes one. It opens and closes only the streams of this fleet's protocols.
+ * opens and closes only the streams of this fleet's protocols. `OwnConnections` closes what its dials leave behind.
  *
  * For `Network`, a peer is therefore "opened" while a session with it exists, and not while a connection does. A session begins when
  * the peer is dialled, announces the overlay protocol or opens it. It ends with the connection, or with the peer's overlay stream.
@@ -18,6 +18,7 @@ import { openWire, STREAM_LIMITS, StreamWire } from '../stream-wire.ts'
 import { protocolPrefix, type Transport, type TransportEvents, unreachable, type Wire } from '../wire.ts'
 import type { UpstartComponents } from './components.ts'
 import { isLocal, selectAddresses } from './node-addresses.ts'
+import { OwnConnections } from './own-connections.ts'
 
 export interface BorrowedTransportInit {
   peer: string
@@ -28,7 +29,24 @@ export interface BorrowedTransportInit {
   untilNodeRuns(): Promise<void>
 }
 
-const CONFINED = 'it is on another host, and this fleet is open; use a private fleet, or set allowAnyCaller'
+/** Why a peer may not use a connection. */
+export interface Obstacle {
+  cause: string
+  fix: string
+}
+
+const CONFINED: Obstacle = {
+  cause: 'it is on another host, and this fleet is open',
+  fix: 'use a private fleet, or set allowAnyCaller'
+}
+
+/** A relay that limits a connection would cut off a session or a download. */
+const limitedBy = (address: Multiaddr): Obstacle => ({
+  cause: `it is connected only through the relay ${String(address).split('/p2p-circuit')[0]}, which limits the connection`,
+  fix: 'let the nodes connect directly, as with dcutr(), or use a relay whose reservations have applyDefaultLimit: false'
+})
+
+const blocked = (peer: string, { cause, fix }: Obstacle): Error => unreachable(peer, `${cause}; ${fix}`)
 
 const toWire = (stream: Stream, connection: Connection): Wire => new StreamWire(stream, connection)
 
@@ -39,6 +57,7 @@ export class BorrowedTransport implements Transport {
   readonly #prefix: string
   readonly #overlay: readonly string[]
   readonly #protocols = new Set<string>()
+  readonly #own: OwnConnections
   readonly #untilNodeRuns: () => Promise<void>
   /** The newest overlay stream of each peer that has a session, once that peer has opened one. */
   readonly #sessions = new Map<string, Stream | undefined>()
@@ -50,6 +69,7 @@ export class BorrowedTransport implements Transport {
     this.#node = node
     this.#isConfined = isConfined
     this.#untilNodeRuns = untilNodeRuns
+    this.#own = new OwnConnections(node)
     this.#prefix = protocolPrefix(fleet)
     this.#overlay = overlayProtocols(fleet)
   }
@@ -57,7 +77,10 @@ export class BorrowedTransport implements Transport {
   start(events: TransportEvents): void {
     this.#events = events
     const { signal } = this.#running
-    this.#node.events.addEventListener('peer:disconnect', ({ detail }) => this.#end(detail.toString()), { signal })
+    const onClosed = ({ detail: { remotePeer } }: CustomEvent<Connection>): void => {
+      if (!this.connected(remotePeer.toString())) this.#end(remotePeer.toString())
+    }
+    this.#node.events.addEventListener('connection:close', onClosed, { signal })
     for (const type of ['transport:listening', 'self:peer:update'] as const)
       this.#node.events.addEventListener(type, () => events.addresses(), { signal })
   }
@@ -99,19 +122,31 @@ export class BorrowedTransport implements Transport {
     const parsed = addresses.map((address) => parseAddress(peer, address))
     if (parsed.length === 0) throw unreachable(peer, 'no address is known')
     const targets = this.#isConfined ? parsed.filter(isLocal) : parsed
-    if (targets.length === 0) throw unreachable(peer, CONFINED)
-    try {
-      await this.openConnection(targets, signal)
-    } catch (error) {
-      throw unreachable(peer, dialFailureText(error, addresses), error)
-    }
-    if (!this.connected(peer)) throw unreachable(peer, 'the node has only a connection to it that a peer may not use')
+    if (targets.length === 0) throw blocked(peer, CONFINED)
+    const connection = await this.openConnection(targets, signal).catch((error: unknown) => {
+      // The other node, or the owner of this one, may have connected in the meantime.
+      if (this.connected(peer)) return undefined
+      const [obstacle] = this.#allConnections(peer).flatMap((one) => this.findObstacle(one) ?? [])
+      throw obstacle === undefined
+        ? unreachable(peer, dialFailureText(error, addresses), error)
+        : blocked(peer, obstacle)
+    })
+    if (this.connected(peer)) return
+    const obstacle = connection && this.findObstacle(connection)
+    throw obstacle === undefined ? unreachable(peer, 'the connection has closed at once') : blocked(peer, obstacle)
   }
 
   /** Dials through the node's connection manager, so that its gaters and limits apply. Without a signal, so does its time limit. */
-  async openConnection(targets: Multiaddr[], signal: AbortSignal | undefined): Promise<void> {
+  async openConnection(targets: Multiaddr[], signal: AbortSignal | undefined): Promise<Connection> {
     await this.#untilNodeRuns()
-    await this.#node.connectionManager.openConnection(targets, { signal })
+    const { connectionManager } = this.#node
+    // The manager returns a connection that exists already, and joins a dial that the owner has begun.
+    const existing = new Set(connectionManager.getConnections())
+    const dialled = connectionManager.getDialQueue().map(({ peerId }) => String(peerId))
+    const connection = await connectionManager.openConnection(targets, { signal })
+    const isNew = connection.direction === 'outbound' && !existing.has(connection)
+    if (isNew && !dialled.includes(String(connection.remotePeer))) this.#own.add(connection)
+    return connection
   }
 
   async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
@@ -158,6 +193,7 @@ export class BorrowedTransport implements Transport {
     const peers = this.#node.connectionManager.getConnections().map(({ remotePeer }) => remotePeer.toString())
     await Promise.all(peers.map((peer) => this.hangUp(peer, false)))
     this.#sessions.clear()
+    await this.#own.release(this.#prefix)
   }
 
   #accept(stream: Stream, connection: Connection, accept: (wire: Wire) => void): void {
@@ -182,14 +218,21 @@ export class BorrowedTransport implements Transport {
     if (this.#sessions.delete(peer)) this.#events?.closed(peer)
   }
 
-  /** A relay that limits a connection would cut off a session or a download. */
-  #mayUse({ status, limits, remoteAddr }: Connection): boolean {
-    if (status !== 'open' || limits !== undefined) return false
-    return !this.#isConfined || isLocal(remoteAddr)
+  findObstacle({ limits, remoteAddr }: Connection): Obstacle | undefined {
+    if (this.#isConfined && !isLocal(remoteAddr)) return CONFINED
+    return limits === undefined ? undefined : limitedBy(remoteAddr)
+  }
+
+  #mayUse(connection: Connection): boolean {
+    return connection.status === 'open' && this.findObstacle(connection) === undefined
+  }
+
+  #allConnections(peer: string): Connection[] {
+    return this.#node.connectionManager.getConnections(idOf(peer))
   }
 
   #connections(peer: string): Connection[] {
-    return this.#node.connectionManager.getConnections(idOf(peer)).filter((one) => this.#mayUse(one))
+    return this.#allConnections(peer).filter((one) => this.#mayUse(one))
   }
 
   /** Two nodes may have the peer's key. The one that has a session comes first, because the other one's peer may have yielded to it. */

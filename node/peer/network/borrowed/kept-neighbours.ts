@@ -10,6 +10,7 @@ import { repeat } from '../../../base/os/repeating.ts'
 import { type Gossip, protocolOf, type Transport, type Wire } from '../wire.ts'
 import { idOf } from './borrowed-transport.ts'
 import type { UpstartComponents } from './components.ts'
+import { TAG_PREFIX } from './own-connections.ts'
 
 /** The node prunes the connections with the lowest sum of tags first. Its own services use values up to 100. */
 const TAG_VALUE = 100
@@ -95,7 +96,7 @@ export class KeptNeighbours implements Gossip {
 
   #tag(peer: string, tag: { value: number; ttl: number } | undefined): void {
     this.#node.peerStore
-      .merge(idOf(peer), { tags: { [`upstart-${this.#fleet.slice(0, 16)}`]: tag } })
+      .merge(idOf(peer), { tags: { [TAG_PREFIX + this.#fleet.slice(0, 16)]: tag } })
       .catch((error: unknown) => this.#warn(`the tag of ${peer} cannot be changed`, error))
   }
 
