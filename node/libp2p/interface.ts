@@ -2,17 +2,21 @@
 
 import type { TypedEventTarget } from '@libp2p/interface'
 import type { CallRequest, CallTarget, Declared, Value } from '../../src/versions/author-api.ts'
+import type { Address, WithPeerId } from '../base/encoding/libp2p-values.ts'
 import type { Configuration } from '../peer/config/settings.ts'
 import type { Status } from '../peer/status/report/status.ts'
 
 /** The settings of `upstart-peer` for which the configuration of the libp2p node applies instead. */
 export const NODE_SETTINGS = ['listen', 'announce', 'mdns', 'relay', 'relayLimitKib', 'libp2pMetrics'] as const
 
-export interface UpstartInit extends Partial<Omit<Configuration, 'data' | 'root' | (typeof NODE_SETTINGS)[number]>> {
-  /** The data directory, which must not be shared with another peer. */
+export interface UpstartInit
+  extends Partial<Omit<Configuration, 'data' | 'root' | 'bootstrap' | (typeof NODE_SETTINGS)[number]>> {
+  /** The data directory, which must not be shared with another peer. Relative paths are resolved when `upstart` is called. */
   data: string
   /** The contents or the path of the fleet's root.json. */
   root: Uint8Array | string
+  /** The addresses of peers of the fleet, each ending in /p2p/PEER. @default the peer relies on the node's discovery */
+  bootstrap?: readonly Address[]
   /** The address of the peer's dashboard, as for `upstart-peer --http`. @default 'off' */
   http?: string
   /**
@@ -20,6 +24,20 @@ export interface UpstartInit extends Partial<Omit<Configuration, 'data' | 'root'
    * @default false
    */
   allowAnyCaller?: boolean
+  /**
+   * Receives each line of the peer's log from `logLevel` on, including whatever its services print.
+   * @default only the node's logger gets the lines, which `DEBUG='upstart*'` shows
+   */
+  onLog?(line: LogLine): void
+}
+
+/** A line of the peer's log. Its other properties depend on the message. */
+export interface LogLine {
+  level: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal'
+  message: string
+  /** The service that has printed the line, or that the line is about. */
+  object?: string
+  [property: string]: unknown
 }
 
 /** One service in the version vector of a peer. */
@@ -36,11 +54,17 @@ export interface ServedVersions {
 export interface UpstartEvents {
   /** This peer has learned of a signed upgrade. */
   'version:new': CustomEvent<{ version: number; services: string[] }>
-  /** A service on this peer has begun to serve another version. */
+  /** A service on this peer has begun to serve another version. A restart does not emit this. */
   'version:installed': CustomEvent<{ service: string; version: number }>
-  /** The roll-out of a service's newest version cannot continue until an operator acts, as after a failed canary or a pause. */
+  /**
+   * The roll-out of a service's newest version cannot continue until an operator acts, as after a failed canary or a pause. It is
+   * emitted when `upstart wait` would give up, which takes at least 15 s, but not because a peer is offline.
+   */
   'version:halted': CustomEvent<{ service: string; version: number; reason: string }>
-  /** The peer has failed or has left its fleet, and its services have stopped. The node keeps running. `node.stop()` does not emit this. */
+  /**
+   * The peer has failed or has left its fleet, and its services have stopped. The node keeps running. `node.stop()` does not emit this.
+   * A peer that has left emits it after each start, until you run `upstart return`.
+   */
   stopped: CustomEvent<{ reason: 'left' } | { reason: 'failed'; error: Error }>
 }
 
@@ -49,9 +73,9 @@ export interface Upstart extends TypedEventTarget<UpstartEvents> {
    * Returns a typed proxy whose methods use `call`. Pass the class as the type argument, such as `typeof Mailbox`.
    * @param version the version that this program was written for
    */
-  object<Class = any>(service: string, version: number, target?: CallTarget): Declared<Class>
+  object<Class = any>(service: string, version: number, target?: WithPeerId<CallTarget>): Declared<Class>
   /** Calls a method on this peer or on another one. Rejects with CallError, which is `Unavailable` if this peer is not running. */
-  call(request: CallRequest): Promise<Value>
+  call(request: WithPeerId<CallRequest>): Promise<Value>
   /**
    * Injects a signed upgrade file, operator command or root, and resolves with a confirmation once this peer has stored it durably.
    * @param file its path or its contents

@@ -1,19 +1,32 @@
 /** Turns the changes of a peer's state into the events about versions. What was true when the peer started is no event. */
 
 import type { TypedEventTarget } from '@libp2p/interface'
+import { repeat } from '../base/os/repeating.ts'
 import type { StartedPeer } from '../peer/daemon/daemon.ts'
 import { findNewestOf } from '../peer/status/remedies/version-remedies.ts'
-import { forecast } from '../peer/status/rollout/forecast.ts'
+import type { Forecast, Status } from '../peer/status/report/status.ts'
+import { readOutcome, Settling } from '../peer/status/rollout/outcome.ts'
 import type { UpstartEvents } from './interface.ts'
 
+type WatchedPeer = Pick<StartedPeer, 'core' | 'status' | 'watch'>
+
+/** What has been seen of the roll-out of one version. */
+interface Rollout {
+  settling: Settling
+  isReported: boolean
+}
+
+/** A halt becomes final by lasting, which no step of the core marks. */
+const HALT_POLL_MS = 2_000
+
 export class VersionEvents {
-  readonly #peer: Pick<StartedPeer, 'core' | 'status'>
+  readonly #peer: WatchedPeer
   readonly #target: TypedEventTarget<UpstartEvents>
   readonly #entries: Set<string>
   readonly #installed: Map<string, number>
-  #halts = new Set<string>()
+  #rollouts = new Map<string, Rollout>()
 
-  constructor(peer: Pick<StartedPeer, 'core' | 'status'>, target: TypedEventTarget<UpstartEvents>) {
+  constructor(peer: WatchedPeer, target: TypedEventTarget<UpstartEvents>) {
     const { log, objects } = peer.core
     this.#peer = peer
     this.#target = target
@@ -21,11 +34,15 @@ export class VersionEvents {
     this.#installed = new Map([...objects].map(([service, { state }]) => [service, state.current?.version ?? 0]))
   }
 
-  emitChanges(): void {
-    this.#emitNew()
-    this.#emitInstalled()
-    // Only the status knows the halts, and it is too expensive to compute for nobody.
-    if (this.#target.listenerCount('version:halted') > 0) this.#emitHalted()
+  start(ending: AbortSignal): void {
+    this.#peer.watch(() => {
+      this.#emitNew()
+      this.#emitInstalled()
+    })
+    ending.addEventListener(
+      'abort',
+      repeat(HALT_POLL_MS, () => this.emitHalted())
+    )
   }
 
   #emitNew(): void {
@@ -49,19 +66,37 @@ export class VersionEvents {
   }
 
   /** A halt that still holds is reported once after a restart too, because it needs an operator. */
-  #emitHalted(): void {
+  emitHalted(): void {
+    // Only the status knows the halts, and it is too expensive to compute for nobody.
+    if (this.#target.listenerCount('version:halted') === 0) return this.#rollouts.clear()
     const status = this.#peer.status({ abridged: true })
-    const before = this.#halts
-    this.#halts = new Set()
+    const before = this.#rollouts
+    this.#rollouts = new Map()
     for (const { object: service } of status.tally.objects) {
       const newest = findNewestOf(status, service)
       if (newest === undefined) continue
-      const { state, text, cause } = forecast(status, newest.hash)
-      if (state !== 'needs-operator') continue
       const key = `${service} ${newest.hash}`
-      this.#halts.add(key)
-      const detail = { service, version: newest.version, reason: cause === null ? text : `${text}: ${cause}` }
-      if (!before.has(key)) this.#target.safeDispatchEvent('version:halted', { detail })
+      const rollout = before.get(key) ?? { settling: new Settling(), isReported: false }
+      this.#rollouts.set(key, rollout)
+      const reason = findNewHalt(rollout, status, newest.hash)
+      if (reason === undefined) continue
+      this.#target.safeDispatchEvent('version:halted', { detail: { service, version: newest.version, reason } })
     }
   }
 }
+
+/** Returns the reason of a halt once, at the moment at which `upstart wait` would end with it. */
+function findNewHalt(rollout: Rollout, status: Status, hash: string): string | undefined {
+  const reading = readOutcome(status, hash)
+  const { state, text, cause } = reading.forecast
+  const outcome = state === 'needs-operator' && !isAboutAbsence(reading.forecast, status) ? reading.outcome : undefined
+  const isFinal = rollout.settling.isFinal({ ...reading, outcome }, Date.parse(status.at))
+  if (state !== 'needs-operator') rollout.isReported = false
+  if (!isFinal || rollout.isReported) return undefined
+  rollout.isReported = true
+  return cause === null ? text : `${text}: ${cause}`
+}
+
+/** `upstart wait` also fails for a peer that is offline after its upgrade, although that stops no roll-out. */
+const isAboutAbsence = ({ keys }: Forecast, { fleetProblems }: Status): boolean =>
+  keys.length > 0 && keys.every((key) => fleetProblems.some((one) => one.key === key && one.kind === 'unreachable'))

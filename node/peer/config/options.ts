@@ -1,15 +1,34 @@
 /** Reads the options of a peer that another program embeds. They have the names of the settings, and no flags. */
 
+import { resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { toAddressString } from '../../base/encoding/libp2p-values.ts'
 import { type Configuration, configurationSchema, FIELDS } from './settings.ts'
 
-/** @param caller the function that was given the options @throws Refusal Usage */
-export function parseOptions(caller: string, options: { root: Uint8Array | string }): Configuration {
-  const root = options.root instanceof Uint8Array ? 'given as bytes' : options.root
-  const parsed = configurationSchema.safeParse({ http: 'off', ...options, root })
-  if (parsed.success) return parsed.data
-  const [issue] = parsed.error.issues
-  throw new Refusal('Usage', [caller, issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))
+const ADDRESS_LISTS = ['listen', 'announce', 'bootstrap']
+const PATHS = ['data', 'root', 'ticket', 'recordRequests'] as const
+
+/**
+ * Returns the configuration with absolute paths, because the program may change its directory while the peer still needs them.
+ * @param caller the function that was given the options
+ * @param directory what relative paths refer to
+ * @throws Refusal Usage
+ */
+export function parseOptions(
+  caller: string,
+  options: { root: Uint8Array | string },
+  directory = process.cwd()
+): Configuration {
+  const given: Record<string, unknown> = { http: 'off', ...options }
+  if (options.root instanceof Uint8Array) given['root'] = 'given as bytes'
+  for (const name of ADDRESS_LISTS) if (Array.isArray(given[name])) given[name] = given[name].map(toAddressString)
+  const { data: configuration, error } = configurationSchema.safeParse(given)
+  if (configuration === undefined) {
+    const [issue] = error.issues
+    throw new Refusal('Usage', [caller, issue?.path.join('.'), issue?.message].filter(Boolean).join(': '))
+  }
+  for (const name of PATHS) configuration[name] &&= resolve(directory, configuration[name])
+  return configuration
 }
 
 /** Commands keep their flags. A message quotes them, or puts them between a colon and a semicolon. */

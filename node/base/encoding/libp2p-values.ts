@@ -1,0 +1,29 @@
+/**
+ * Turns libp2p's objects for a peer and for an address into the strings that a peer uses. They are recognized by their shape, because
+ * the caller may have its own copy of their packages.
+ */
+import type { CallTarget } from '../../../src/versions/author-api.ts'
+
+/** A `PeerId` of libp2p, such as `node.peerId`. */
+export interface PeerIdObject {
+  toCID(): unknown
+}
+
+/** A multiaddr, as a string or as an object such as those of `node.getMultiaddrs()`. */
+export type Address = string | { getComponents(): unknown }
+
+/** A target or a request whose peer may also be given as a `PeerId`. */
+export type WithPeerId<Target extends CallTarget> = Omit<Target, 'to'> & {
+  to?: CallTarget['to'] | { peer: PeerIdObject }
+}
+
+const hasMethod = (value: unknown, name: string): boolean => typeof Object(value)[name] === 'function'
+
+export function withPeerString<Target extends CallTarget>(target: WithPeerId<Target>): Target {
+  const { peer } = Object(target.to) as { peer?: unknown }
+  return (hasMethod(peer, 'toCID') ? { ...target, to: { peer: String(peer) } } : target) as Target
+}
+
+/** Leaves any other value as it is, so that its validation can name the mistake. */
+export const toAddressString = (address: Address): string =>
+  hasMethod(address, 'getComponents') ? String(address) : (address as string)
