@@ -26,6 +26,11 @@ export interface ObjectStatics {
    * @default false
    */
   servesOldClients?: boolean
+  /**
+   * The observers that must return true once all messages have arrived. Only `upstart check` asks them.
+   * @default none
+   */
+  invariants?: readonly string[]
   /** Counters for `context.metrics`, by name. @default none */
   metrics?: Record<string, MetricDeclaration>
 }

@@ -1,6 +1,6 @@
 /**
- * Runs the specification-free check on a packed upgrade: first on a group if its classes call each other (SPEC Q44), and then on
- * each class alone (SPEC Q39). The check calls the author's code with generated arguments, so it runs in child processes that cannot
+ * Runs the specification-free check on a packed upgrade: first on a group if its classes call each other (SPEC Q44), then on
+ * each class alone (SPEC Q39), and then on the invariants (SPEC Q50). The check calls the author's code with generated arguments, so it runs in child processes that cannot
  * write outside their directories, start programs or use the network. The network is blocked only if the permission model of the
  * installed version of Node covers it.
  */
@@ -10,10 +10,12 @@ import { mkdtemp, realpath } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname, join } from 'node:path'
 import type { GroupEvidence, GroupReport } from '../../../src/spec/group/group-check.ts'
+import type { InvariantEvidence, InvariantsReport } from '../../../src/spec/group/invariants.ts'
 import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { InvisibilityReport } from '../../../src/spec/invisibility/invisibility.ts'
 import { TRYING_LARGE_VALUES } from '../../../src/spec/invisibility/large-values.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { LOADING } from '../../base/startup/loading.ts'
 import type { ChildOutcome, ChildWork, Subject } from './chain-child.ts'
@@ -29,6 +31,9 @@ export interface ChainReport extends InvisibilityReport, PeerCalls {
   changes: readonly string[]
   /** What the check of a group has covered. All classes of that group have the same value. */
   group?: GroupEvidence
+  invariants?: InvariantEvidence
+  /** Set if the class was compared with no other version, and has a report only because of its invariants. */
+  isUncompared?: true
 }
 
 export interface ChainEffort {
@@ -57,13 +62,12 @@ const NOTHING = {
 }
 
 export async function checkChains(input: ChainInput, effort: ChainEffort, progress: Progress): Promise<ChainReport[]> {
-  const meetsEarlierCode = ({ from, interface: declared }: ClassUpgrade): boolean =>
-    from !== null || (input.parents.length > 0 && Object.keys(declared.calls).length > 0)
-  if (!input.upgrade.content.classes.some(meetsEarlierCode)) return []
+  const mayHaveReport = (one: ClassUpgrade): boolean => one.from !== null || decodeVersion(one).isClass
+  if (!input.upgrade.content.classes.some(mayHaveReport)) return []
   return await withScratchDirectory('chain', async (directory) => {
-    const { chains, group: classes } = await planCheck(input, directory)
+    const { chains, group: classes, invariants } = await planCheck(input, directory)
     const children = new Children(await realpath(directory), effort, progress)
-    const group = classes.length === 0 ? undefined : await children.checkGroup(classes)
+    const group = classes.length === 0 ? undefined : await children.checkGroup<GroupReport>('group', classes)
     const reports: ChainReport[] = []
     for (const plan of chains) {
       const { className, version, changes } = plan
@@ -74,14 +78,44 @@ export async function checkChains(input: ChainInput, effort: ChainEffort, progre
       const gaps = [...plan.gaps, ...found.gaps]
       reports.push({ className, version, changes, ...found, ...describePeerCalls(plan), gaps })
     }
-    if (group === undefined) return reports
-    if (!classes.some(({ role }) => role === 'upgraded'))
-      reports.push(...classes.filter(({ role }) => role === 'added').map(createAddedReport))
-    const members = reports.filter((one) => classes.some(({ className }) => className === one.className))
-    if ('failed' in group) members[0]!.findings.push(describeCrash('the check of calls between peers', group.failed))
-    else for (const report of members) addGroup(report, group.report)
+    if (group !== undefined) addGroupOutcome(reports, classes, group)
+    if (invariants.length > 0) addInvariants(reports, invariants, await children.checkGroup('invariants', invariants))
     return reports
   })
+}
+
+function addGroupOutcome(reports: ChainReport[], classes: readonly GroupClass[], group: Outcome<GroupReport>): void {
+  if (!classes.some(({ role }) => role === 'upgraded'))
+    reports.push(...classes.filter(({ role }) => role === 'added').map(createAddedReport))
+  const members = reports.filter((one) => classes.some(({ className }) => className === one.className))
+  if ('failed' in group) members[0]!.findings.push(describeCrash('the check of calls between peers', group.failed))
+  else for (const report of members) addGroup(report, group.report)
+}
+
+function addInvariants(
+  reports: ChainReport[],
+  classes: readonly GroupClass[],
+  outcome: Outcome<InvariantsReport>
+): void {
+  const reportOf = (className: string): ChainReport => {
+    const { version } = classes[0]!
+    if (!reports.some((one) => one.className === className))
+      reports.push({ ...NOTHING, className, version, changes: [], callsPeers: false, notes: [], isUncompared: true })
+    return reports.find((one) => one.className === className)!
+  }
+  if ('failed' in outcome) {
+    const report = reportOf(classes[0]!.className)
+    report.findings = [...report.findings, describeCrash('the check of the invariants', outcome.failed)]
+    return
+  }
+  for (const [at, { className, findings, notes, ...evidence }] of outcome.report.classes.entries()) {
+    const report = reportOf(className)
+    report.invariants = evidence
+    report.findings = [...report.findings, ...findings]
+    report.notes = [...report.notes, ...notes]
+    report.gaps = [...report.gaps, ...(at === 0 ? outcome.report.gaps : [])]
+    report.methods = report.methods.filter(({ method, gap }) => gap === null || !evidence.names.includes(method))
+  }
 }
 
 /** An added class has no earlier version to be compared with alone, so only the group can exercise its methods. */
@@ -134,11 +168,14 @@ class Children {
   }
 
   /** A method that loops is left out in that version. The search then reports it unless the previous version loops too. */
-  checkGroup(classes: readonly GroupClass[]): Promise<Outcome<GroupReport>> {
+  checkGroup<Report extends WithGaps>(
+    check: 'group' | 'invariants',
+    classes: readonly GroupClass[]
+  ): Promise<Outcome<Report>> {
     const methods = classes.flatMap(({ className, versions }) =>
       versions.flatMap(({ version, methods }) => Object.keys(methods).map((name) => `${className}.${name}@${version}`))
     )
-    return this.#runWithoutLoops({ check: 'group', classes }, methods, async () => true)
+    return this.#runWithoutLoops({ check, classes }, methods, async () => true)
   }
 
   /** A method that loops is left out, unless it loops only since the upgrade. */
@@ -157,7 +194,7 @@ class Children {
     isExcused: (method: string, stuck: string, excluded: ReadonlySet<string>) => Promise<boolean>
   ): Promise<Outcome<Report>> {
     const excluded = new Set<string>()
-    const most = subject.check === 'group' ? 2 * MAX_EXCLUDED : MAX_EXCLUDED
+    const most = 'classes' in subject ? 2 * MAX_EXCLUDED : MAX_EXCLUDED
     for (;;) {
       const outcome = await this.#run<Report>(subject, excluded)
       if ('report' in outcome || outcome.stuck === undefined || excluded.size === most) return outcome

@@ -23,7 +23,7 @@ import { Watchdog } from './watchdog.ts'
 /** What a child checks. `released` only runs the previous version of a class, to see whether that loops too. */
 export type Subject =
   | { check: 'class' | 'released'; plan: ChainPlan; samples: GroupReport['samples'] }
-  | { check: 'group'; classes: readonly GroupClass[] }
+  | { check: 'group' | 'invariants'; classes: readonly GroupClass[] }
 
 export type ChildWork = Subject & {
   /** The only directory that the process can write to. */
@@ -134,10 +134,17 @@ async function runClass(
   )
 }
 
-async function runGroup(work: Extract<ChildWork, { check: 'group' }>, watchdog: Watchdog): Promise<GroupReport> {
+async function runGroup(
+  work: Extract<ChildWork, { classes: unknown }>,
+  watchdog: Watchdog
+): Promise<{ gaps: string[] }> {
   // A class that calls no other does not pay for loading this.
   const { prepareGroup } = await import('./group-child.ts')
-  const check = await prepareGroup(work.classes, watchdog)
+  const isGroup = work.check === 'group'
+  const search = isGroup
+    ? (await import('../../../src/spec/group/group-check.ts')).checkGroup
+    : (await import('../../../src/spec/group/invariants.ts')).checkInvariants
+  const check = await prepareGroup<{ gaps: string[] }>(work.classes, watchdog, search)
   const all = Math.max(LEAST_IN_GROUP, Math.ceil(work.histories * GROUP_SHARE))
   return await withFilesIfNeeded(work, all, (directory, histories) =>
     check(directory, {
@@ -146,7 +153,8 @@ async function runGroup(work: Extract<ChildWork, { check: 'group' }>, watchdog: 
       excluded: work.excluded,
       beginLarge: announceLarge(work),
       usedBudget: () => usedTime(all * CPU_MS_PER_GROUP_HISTORY, all * WAITING_MS_PER_HISTORY),
-      progress: (share) => send({ progress: 'comparing calls between peers', share })
+      progress: (share) =>
+        send({ progress: isGroup ? 'comparing calls between peers' : 'asking the invariants', share })
     })
   )
 }
@@ -157,7 +165,7 @@ async function run(work: ChildWork): Promise<{ gaps: string[] }> {
   await replaceForbidden()
   interceptChance()
   detachTimers()
-  return await (work.check === 'group' ? runGroup(work, watchdog) : runClass(work, watchdog))
+  return await ('classes' in work ? runGroup(work, watchdog) : runClass(work, watchdog))
 }
 
 process.once('message', async (work: ChildWork) => {

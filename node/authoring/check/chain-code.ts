@@ -173,6 +173,12 @@ export class ChainCode {
     return next === undefined || next.number === old?.number ? [] : Object.keys(next.through)
   }
 
+  /** Returns the observers that the class of a level names in `static invariants`, or undefined if it has no such list. */
+  invariantsAt(level: number): string[] | undefined {
+    const { invariants } = this.#classOf(this.#plan.versions[level]!)
+    return Array.isArray(invariants) ? invariants : undefined
+  }
+
   /** Tests the laws of the new version's form on the entries that a peer at this level has stored. */
   findBrokenLaw(level: number, entries: Readonly<Record<string, Value>>): string | undefined {
     const { target } = this.#plan

@@ -73,6 +73,8 @@ export interface CheckPlan {
   chains: ChainPlan[]
   /** The classes that calls connect with one of those, or with an added class that calls an existing one. It may be empty. */
   group: GroupClass[]
+  /** The classes that may have invariants which the upgrade can break, and those that calls connect with them. */
+  invariants: GroupClass[]
 }
 
 /** An upgrade whose bundle is unpacked only if some class needs it. */
@@ -135,7 +137,7 @@ export async function planCheck(input: ChainInput, directory: string): Promise<C
     for (const link of links) versions.push(await planVersion(link, links))
     plans.push({ ...plan, versions, target, gaps })
   }
-  return { chains: plans, group: await planGroup(plans, own, parents, input) }
+  return { chains: plans, ...(await planGroups(plans, own, parents, input)) }
 }
 
 const listCalls = ({ interface: declared, future, past }: ClassUpgrade): [string, number][] =>
@@ -143,19 +145,35 @@ const listCalls = ({ interface: declared, future, past }: ClassUpgrade): [string
     Object.entries(one?.calls ?? {})
   )
 
-/** Selects the classes that calls connect across versions, each from the oldest version that one of them calls. */
-async function planGroup(
+/** A class in force that the check can run. */
+interface Candidate {
+  newest: Link
+  chain: ChainPlan | undefined
+  links: Link[]
+  names: string[]
+  calls: [className: string, version: number][]
+}
+
+/** Only a child may load the code. This spares the classes without invariants the start of one. */
+async function mayHaveInvariants({ links, chain }: Candidate): Promise<boolean> {
+  for (const { source, upgrade } of links.slice(chain === undefined ? -1 : -2))
+    if (/\binvariants\b/.test(await readFile(join(await source.unpacked(), upgrade.object), 'utf8'))) return true
+  return false
+}
+
+/** Selects the classes that run together. */
+async function planGroups(
   chains: readonly ChainPlan[],
   own: Source,
   parents: readonly Source[],
   { examples = {}, retired }: ChainInput
-): Promise<GroupClass[]> {
+): Promise<Omit<CheckPlan, 'chains'>> {
   const inForce = new Map<string, Link>()
   for (const source of [...parents, own]) {
     for (const { from } of source.content.classes) if (from !== null) inForce.delete(from)
     for (const upgrade of source.content.classes) inForce.set(upgrade.to, { source, upgrade })
   }
-  const candidates = [...inForce.values()].flatMap((newest) => {
+  const candidates = [...inForce.values()].flatMap((newest): Candidate[] => {
     const chain = chains.find(({ className }) => className === newest.upgrade.to)
     const { links } = listServedVersions(newest, parents, retired)
     const running = chain === undefined ? [newest] : links.slice(-2)
@@ -164,7 +182,6 @@ async function planGroup(
     const names = links.map(({ upgrade }) => upgrade.to)
     return [{ newest, chain, links, names, calls: running.flatMap(({ upgrade }) => listCalls(upgrade)) }]
   })
-  type Candidate = (typeof candidates)[number]
   const calls = (one: Candidate, other: Candidate): boolean => one.calls.some(([name]) => other.names.includes(name))
   const listNeighbours = (one: Candidate) => candidates.filter((other) => calls(one, other) || calls(other, one))
   const existing = candidates.filter(({ newest }) => newest.source !== own)
@@ -172,9 +189,27 @@ async function planGroup(
     if (one.chain !== undefined) return listNeighbours(one).length > 0
     return one.newest.source === own && existing.some((other) => calls(one, other))
   }
-  const members = new Set(candidates.filter(meetsOtherVersion))
-  for (const member of members) for (const neighbour of listNeighbours(member)) members.add(neighbour)
-  const allCalls = [...members].flatMap((one) => one.calls)
+  const connect = (first: readonly Candidate[]): Candidate[] => {
+    const members = new Set(first)
+    for (const member of members) for (const neighbour of listNeighbours(member)) members.add(neighbour)
+    return [...members]
+  }
+  const asking: Candidate[] = []
+  for (const one of connect(candidates.filter(({ newest }) => newest.source === own)))
+    if (await mayHaveInvariants(one)) asking.push(one)
+  return {
+    group: await planGroup(connect(candidates.filter(meetsOtherVersion)), own, examples),
+    invariants: await planGroup(connect(asking), own, examples)
+  }
+}
+
+/** Plans each member from the oldest version that one of them calls. */
+async function planGroup(
+  members: readonly Candidate[],
+  own: Source,
+  examples: NonNullable<ChainInput['examples']>
+): Promise<GroupClass[]> {
+  const allCalls = members.flatMap((one) => one.calls)
   const classes: GroupClass[] = []
   for (const { newest, chain, links, names } of members) {
     const oldest = Math.min(...allCalls.filter(([name]) => names.includes(name)).map(([, version]) => version))

@@ -53,12 +53,15 @@ function declarationText({ className, changes }: ChainReport, { declare }: Findi
   return `If this is intended, declare it for ${className} in upgrade.ts: ${listed(declare.slice(-1))}.${alternative}`
 }
 
+const INVARIANTS = 'docs/reference/check.md#state-an-invariant'
+const UNCOMPARED = `A declared method is no longer compared, so state what must still hold in an invariant (${INVARIANTS}).`
+
 const TITLES = { broken: 'wrong', different: 'difference', warning: 'warning', unchecked: 'could not run' } as const
 
 export function findingLines(report: ChainReport, finding: Finding): string[] {
   const advice = [
     ...(finding.fix === undefined ? [] : [finding.fix]),
-    ...(finding.declare.length === 0 ? [] : [declarationText(report, finding)])
+    ...(finding.declare.length === 0 ? [] : [declarationText(report, finding), UNCOMPARED])
   ]
   return [
     `${TITLES[finding.severity]}: ${report.className}: ${finding.text}`,
@@ -67,9 +70,24 @@ export function findingLines(report: ChainReport, finding: Finding): string[] {
   ]
 }
 
+function invariantLines({ invariants }: ChainReport): string[] {
+  if (invariants === undefined || invariants.histories === 0) return []
+  const { names, histories, mutators } = invariants
+  const asked = `asked the invariant${names.length === 1 ? '' : 's'} ${names.join(', ')}`
+  return [
+    `${asked} after ${formatCount(histories, 'history', 'histories')}, in which clients called ${mutators.join(', ')}`
+  ]
+}
+
+function declaredLines({ changes, invariants }: ChainReport): string[] {
+  if (changes.length === 0) return []
+  const advice = invariants === undefined ? `; an invariant can still check such a method (${INVARIANTS})` : ''
+  return [`not compared, because "changes" lists them: ${changes.join(', ')}${advice}`]
+}
+
 /** Returns the lines that say which methods the check exercised and which it did not. */
 export function evidenceLines(report: ChainReport): string[] {
-  const { methods, compared, comparedWithRollback, histories, changes, intended } = report
+  const { methods, compared, comparedWithRollback, histories, intended, isUncompared } = report
   const exercised = methods.filter(({ gap }) => gap === null)
   const missed = Map.groupBy(
     methods.filter(({ gap }) => gap !== null),
@@ -79,13 +97,15 @@ export function evidenceLines(report: ChainReport): string[] {
   const untyped = exercised.filter(({ isTyped }) => !isTyped)
   const rollback = comparedWithRollback > 0 ? ', with upgrades, restarts and rollbacks' : ', with upgrades and restarts'
   const where = histories === 0 ? 'the group' : `${formatCount(histories, 'history', 'histories')}${rollback}`
-  const unseen = compared === 0 ? [] : changes.filter((one) => !intended.includes(one))
-  return [
+  const extent =
     compared === 0
       ? 'no responses were compared'
-      : `compared ${formatCount(compared, 'response')} in ${where}: ${methodsText(exercised)}`,
+      : `compared ${formatCount(compared, 'response')} in ${where}: ${methodsText(exercised)}`
+  return [
+    ...(isUncompared ? [] : [extent]),
+    ...invariantLines(report),
     ...(intended.length === 0 ? [] : [`differences that are declared as intended: ${intended.join(', ')}`]),
-    ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was found: ${unseen.join(', ')}`]),
+    ...declaredLines(report),
     ...[...missed].map(([gap, some]) => `not checked: ${methodsText(some)}, because ${gap}`),
     ...(rejecting === undefined
       ? []
@@ -151,7 +171,8 @@ export function verdictText(
 ): string | undefined {
   const count = (severity: Finding['severity']) =>
     reports.flatMap(({ findings }) => findings).filter((one) => one.severity === severity).length
-  const unchecked = reports.filter(({ className, compared }) => compared === 0 && !specified(className))
+  const comparable = reports.filter(({ isUncompared }) => isUncompared !== true)
+  const unchecked = comparable.filter(({ className, compared }) => compared === 0 && !specified(className))
   const open = [
     ...(count('different') === 0 ? [] : [`${formatCount(count('different'), 'difference')} that callers can notice`]),
     ...(count('unchecked') === 0 ? [] : ['the check could not run']),
@@ -161,7 +182,7 @@ export function verdictText(
       : [`no responses were compared for ${unchecked.map((one) => one.className).join(', ')}`])
   ]
   if (open.length > 0) return `inconclusive: ${open.join('; ')}`
-  if (reports.length === 0) return 'nothing was compared, since all classes are new'
+  if (comparable.length === 0) return 'nothing was compared, since all classes are new'
   const lacksCalls = reports.some((one) => hasUncheckedCalls(one, specified(one.className)))
   if (!lacksCalls && reports.some(({ className }) => specified(className))) return undefined
   const methods = reports.flatMap((one) => one.methods)

@@ -10,6 +10,7 @@ import {
   type Entries,
   type Fault,
   type GroupService,
+  type Hold,
   type PeerCall,
   type Phase,
   type Placed,
@@ -31,6 +32,7 @@ import { upgradeDirectories } from '../../base/files/upgrade-directories.ts'
 import type { ChainCode } from './chain-code.ts'
 import { listOwnEntries } from './chain-peer.ts'
 import { codeClock, findLongestTimerMs, hasProcessEnded, jump } from './code-clock.ts'
+import { HeldMessage } from './held-message.ts'
 import { type GroupObject, type GroupPeer, isHostedOn, type Lineage, MemoryGroup, toChainCall } from './memory-group.ts'
 import { isOutage, runStep } from './step.ts'
 import type { Watchdog } from './watchdog.ts'
@@ -61,6 +63,8 @@ interface Running {
   process: CodeProcess | undefined
 }
 
+type Arrival = { to: CallEnd; trouble?: PeerCall['trouble']; held?: Hold['part'] }
+
 /** A real call to a peer that is down fails at its deadline. Without any delay, code that retries at once would never yield. */
 const FAILURE_MS = 200
 /** Keeps the seeds of the jumps apart from those of the calls. */
@@ -76,8 +80,11 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
   readonly #isFresh: boolean
   readonly #running = new Map<GroupObject | Placed, Running>()
   /** The last object that each call in progress has reached, and what has happened to the call there. */
-  readonly #arrivals = new Map<OutwardCall, Pick<PeerCall, 'to' | 'trouble'>>()
-  #fault: Fault | undefined
+  readonly #arrivals = new Map<OutwardCall, Arrival>()
+  #fault: Exclude<Fault, Hold> | undefined
+  #held: HeldMessage | undefined
+  /** A message whose hold has ended. It arrives before the next timer fires. */
+  #late: HeldMessage | undefined
   #calls: PeerCall[] = []
   #ownCalls: Trace['ownCalls'] = []
   #writes = 0
@@ -157,14 +164,28 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
   }
 
   setFault(fault: Fault | undefined): void {
-    this.#fault = fault
+    this.#late ??= this.#held
+    this.#held = fault?.do === 'hold' ? new HeldMessage(fault) : undefined
+    this.#fault = fault?.do === 'hold' ? undefined : fault
+  }
+
+  get isHolding(): boolean {
+    return this.#held?.isHolding === true
   }
 
   async pass(jumpsMs: readonly number[], seed: number): Promise<Response> {
+    const late = this.#late
+    this.#late = undefined
+    if (late !== undefined)
+      await this.#step('a late message', seed * JUMP_SEEDS, () => {
+        late.release()
+        return codeClock.hurry(0)
+      })
+    const wasHolding = this.isHolding
     for (const ms of jumpsMs) {
       this.#jumps += 1
       const response = await this.#step('a timer', seed * JUMP_SEEDS + this.#jumps, () => jump(ms))
-      if (response.kind === 'none') return response
+      if (response.kind === 'none' || this.isHolding !== wasHolding) return response
     }
     return NOTHING
   }
@@ -216,7 +237,9 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const before = countRuns()
     this.#absent = undefined
     const route = (): string => (countRuns() > before ? 'ran' : '')
-    const response = await runStep(this.#around, { what, seed, run, route, failure })
+    const held = this.#held
+    const unblocked = held === undefined ? run : () => held.during(run)
+    const response = await runStep(this.#around, { what, seed, run: unblocked, route, failure })
     this.#hasFailed ||= response.kind === 'none' && ['waits', 'start'].includes(response.obstacle)
     if (this.#absent === undefined) return response
     return { kind: 'none', obstacle: 'outside', text: `the code calls ${this.#absent}, which the check cannot run` }
@@ -290,7 +313,24 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     }
   }
 
-  protected async deliver(from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+  protected deliver(from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+    const held = this.#held
+    return held === undefined || to === from ? this.#send(from, to, call) : this.#sendLate(held, from, to, call)
+  }
+
+  async #sendLate(held: HeldMessage, from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+    const { placed } = this.#running.get(from)!
+    const isCallLate = await held.intercept(placed, 'calls')
+    try {
+      return await this.#send(from, to, call)
+    } finally {
+      const isReplyLate = await this.#held?.intercept(placed, 'replies')
+      const arrival = this.#arrivals.get(call)
+      if (arrival !== undefined && (isCallLate || isReplyLate)) arrival.held = isCallLate ? 'calls' : 'replies'
+    }
+  }
+
+  async #send(from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
     const { process } = this.#running.get(to)!
     const fault = this.#fault
     // An object is also down for the other classes of its own peer.
@@ -300,7 +340,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     if (process === undefined || isCut || lost === 'calls')
       throw new CallError('Unavailable', `${to.host.name} is not reachable`)
     const isLost = lost === 'replies'
-    const arrival: { to: CallEnd; trouble?: PeerCall['trouble'] } = { to: this.#endAt(to) }
+    const arrival: Arrival = { to: this.#endAt(to) }
     this.#arrivals.set(call, arrival)
     const sent = { ...toChainCall(call), args: passed(call.args) }
     try {

@@ -1,7 +1,7 @@
 /** Sets up the check of a group inside the child process (SPEC Q44). */
 
 import { placementOf } from '../../../src/schedule/placement.ts'
-import { checkGroup, type GroupCheckInit, type GroupReport } from '../../../src/spec/group/group-check.ts'
+import type { GroupCheckInit } from '../../../src/spec/group/group-check.ts'
 import type { GroupService, GroupSetup } from '../../../src/spec/group/group-histories.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import { ChainCode } from './chain-code.ts'
@@ -33,18 +33,36 @@ function createPeers(lineages: readonly CheckedLineage[]): GroupPeer[] {
   })
 }
 
+/** A version that neither extends the previous class nor names any invariants still has those whose observers it has kept. */
+function readInvariants(code: ChainCode, levels: GroupService['levels']): GroupService['invariants'] {
+  const observersAt = (level: number, names: readonly string[]): string[] =>
+    names.filter((name) => code.versions[level]!.methods.some((one) => one.name === name && one.kind === 'observer'))
+  const old = observersAt(levels.old, code.invariantsAt(levels.old) ?? [])
+  const own = code.invariantsAt(levels.new)
+  return { old, new: observersAt(levels.new, own ?? old), isRepeated: own !== undefined }
+}
+
+/** Operators are clients, so a method that only they may call is not reserved. */
+const listReserved = ({ versions }: GroupClass): string[] =>
+  versions
+    .flatMap(({ upgrade }) => Object.entries(upgrade.access ?? {}))
+    .flatMap(([method, { classes, peers }]) => ((classes ?? peers) === undefined ? [] : [method]))
+
 async function loadLineage(plan: GroupClass, watchdog: Watchdog): Promise<CheckedLineage> {
   const { className, target, role } = plan
   const code = new ChainCode(plan)
   await watchdog.watchImport(() => code.load())
   const isUpgraded = role === 'upgraded'
+  const levels = { old: isUpgraded ? target - 1 : target, new: target, undone: plan.versions.length - 1 }
   const service: GroupService = {
     name: className,
     titles: plan.versions.map(({ upgrade }) => upgrade.to),
     versions: code.versions,
-    levels: { old: isUpgraded ? target - 1 : target, new: target, undone: plan.versions.length - 1 },
+    levels,
     isAdded: role === 'added',
     changes: new Set(isUpgraded ? [...plan.changes, ...code.through] : []),
+    invariants: readInvariants(code, levels),
+    reserved: new Set(listReserved(plan)),
     known: code.known
   }
   const names = [...new Set(plan.versions.map(({ upgrade }) => upgrade.to))]
@@ -53,10 +71,11 @@ async function loadLineage(plan: GroupClass, watchdog: Watchdog): Promise<Checke
 }
 
 /** Loads the classes. @returns a function that runs the check, with or without a directory for the peers' files */
-export async function prepareGroup(
+export async function prepareGroup<Report>(
   classes: readonly GroupClass[],
-  watchdog: Watchdog
-): Promise<(directory: string | undefined, init: Omit<GroupCheckInit, 'setup'>) => Promise<GroupReport>> {
+  watchdog: Watchdog,
+  check: (init: GroupCheckInit) => Promise<Report>
+): Promise<(directory: string | undefined, init: Omit<GroupCheckInit, 'setup'>) => Promise<Report>> {
   const lineages: CheckedLineage[] = []
   for (const plan of classes) lineages.push(await loadLineage(plan, watchdog))
   const peers = createPeers(lineages)
@@ -72,6 +91,6 @@ export async function prepareGroup(
     const work = { calls: 0 }
     const open = (isFresh = false) => new CheckedGroup({ peers, lineages, placed, watchdog, directory, work }, isFresh)
     const usedBudget = (): number => Math.max(init.usedBudget(), work.calls / (init.histories * CALLS_PER_HISTORY))
-    return checkGroup({ ...init, usedBudget, setup: { objects: placed, addresses, open, findBrokenLaw } })
+    return check({ ...init, usedBudget, setup: { objects: placed, addresses, open, findBrokenLaw } })
   }
 }

@@ -316,6 +316,22 @@ export function classUpgrade(
   }
 }
 
+/** @throws Refusal if `static invariants` names something that the check cannot ask */
+function checkInvariantNames({ to }: ClassDefinition, names: readonly string[], { methods }: Interface): void {
+  const wrong = names.find((name) => methods[name]?.kind !== 'observer')
+  if (wrong === undefined) return
+  throw new Refusal(
+    'Malformed',
+    `class ${to}: "static invariants" lists ${wrong}, but the class has no such observer`,
+    {
+      fix: `correct the name, or declare it as an observer in "static methods"${didYouMean(
+        wrong,
+        Object.keys(methods).filter((one) => one !== wrong)
+      )}`
+    }
+  )
+}
+
 /**
  * Checks the interfaces of one class upgrade, and returns descriptions of likely mistakes.
  * @throws Refusal if existing callers would break
@@ -336,8 +352,11 @@ function checkInterfaces(
   // The ordinary release of an application has no clients of its own, so it does not lack a future adapter.
   if (one.application !== undefined && past === 'subtype') faults.length = 0
   if (one.application === undefined) faults.push(...adviseServer(upgrade))
-  // This is only a warning, because classes written for earlier releases may use `static metrics` for their own purposes.
-  const { metricsFault } = declared.get(one.object)!.statics
+  // These are only warnings, because classes written for earlier releases may use these names for their own purposes.
+  const { metricsFault, invariants = [] } = declared.get(one.object)!.statics
+  if (invariants === 'invalid')
+    faults.push(`${one.object}: "static invariants" is ignored, because it is not a list of names`)
+  else checkInvariantNames(one, invariants, object)
   if (metricsFault !== undefined)
     faults.push(`${one.object}: "context.metrics" will not record anything: ${metricsFault}`)
   if (former === null) return faults

@@ -57,6 +57,7 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
     if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
     if (compared > 0) evidence.checked.push(`${formatCount(compared, 'response')} of ${className}${specified}`)
+    if ((chain.invariants?.histories ?? 0) > 0) evidence.checked.push(`the invariants of ${className}`)
     const missed = new Set(methods.flatMap(({ method, gap }) => (gap === null ? [] : `${method}()`)))
     if (missed.size > 0) evidence.unchecked.push(`${formatSome([...missed])} of ${className}`)
     evidence.unchecked.push(...gaps)

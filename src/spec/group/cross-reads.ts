@@ -13,6 +13,7 @@ import {
   type GroupHistory,
   type GroupRun,
   type GroupSetup,
+  type GroupStep,
   isUpgraded,
   type PlayOptions,
   playGroup
@@ -53,6 +54,14 @@ function twinsOf(call: ClientCall): Twins {
     return misfitOfCall(args, method) === undefined ? { ...call, level, method, args } : undefined
   }
   return { old: at(levels.old), new: at(levels.new) }
+}
+
+/** Returns the writes as the clients of one version make them. Those that the version lacks are left out. */
+export function withClientsOf(side: Side, history: GroupHistory): GroupHistory {
+  const steps = history.steps.flatMap((step): GroupStep | [] =>
+    step.do === 'call' ? (twinsOf(step)[side] ?? []) : step
+  )
+  return { ...history, uniform: side, steps }
 }
 
 /** Keeps the writes that both versions accept, and the reads of upgraded classes. @returns undefined if either are missing */

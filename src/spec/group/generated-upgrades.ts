@@ -12,8 +12,8 @@ import {
   type GroupMove,
   type GroupSetup,
   type GroupStep,
+  isRemote,
   isUpgraded,
-  type PeerCall,
   type Phase,
   type Placed
 } from './group-histories.ts'
@@ -28,8 +28,6 @@ interface Focus {
 const MAX_LATER = 2
 /** The number of observers that are read before and after a write. */
 const MAX_REREAD = 4
-
-const isRemote = ({ from, to }: PeerCall): boolean => to !== undefined && to.object !== from.object
 
 /** Whether two calls name the same key. */
 function isRelated({ call: one }: ScriptedCall, { call: other }: ScriptedCall): boolean {
@@ -90,10 +88,7 @@ export class UpgradeGenerator {
     this.#draws = draws
     this.#explorer = explorer
     this.#upgraded = setup.objects.filter(({ service }) => isUpgraded(service))
-    const all = scripts.flatMap((script) => {
-      const forged = script.calls.findIndex(({ call }) => explorer.isInternal(call))
-      return script.calls.slice(0, forged < 0 ? undefined : forged).map((_, at) => ({ script, at }))
-    })
+    const all = scripts.flatMap((script) => explorer.listUnforged(script).map((_, at) => ({ script, at })))
     const stepOf = ({ script, at }: Focus): ScriptedCall => script.calls[at]!
     const byBehaviour = Map.groupBy(all, (one) => `${one.script.phase} ${stepOf(one).behaviour}`)
     const weighted = [...byBehaviour.values()].flatMap((some) => Array(weigh(stepOf(some[0]!))).fill(some))

@@ -35,7 +35,9 @@ import {
   playPair
 } from './group-laws.ts'
 import { findSupplier } from './lost-fields.ts'
-import { Explorer, nameOf, type Script, titleOf } from './scripts.ts'
+import { withOddNumbers } from './odd-numbers.ts'
+import { RaceGenerator } from './races.ts'
+import { EXPLORATION_SHARE, Explorer, explore, nameOf, type Script, titleOf } from './scripts.ts'
 
 export interface GroupCheckInit {
   setup: GroupSetup
@@ -86,19 +88,18 @@ export interface GroupReport extends GroupEvidence {
   samples: Map<string, (readonly Value[])[]>
 }
 
-const HISTORIES_PER_SCRIPT = 4
-const MIN_SCRIPTS = 50
-/** The share of the budget after which no further script is generated. */
-const EXPLORATION_SHARE = 0.3
+/** A history with a held message follows each so many of the others. */
+const HISTORIES_PER_RACE = 10
 /** The report always counts the histories. It also calls them a gap if fewer than this share of them fit into the budget. */
 const NOTABLE_SHARE = 0.1
 /** The number of differences in one field of one method that are examined. That takes much longer than finding them. */
 const MAX_EXAMINED = 6
 
-/** The shares of the histories that come on top of the others: reads across versions, reads around writes, and large values. */
+/** The shares of the histories that come on top of the others: reads across versions, reads around writes, large values, and odd numbers. */
 const CROSS_SHARE = 0.05
 const REREAD_SHARE = 0.04
 const LARGE_SHARE = 0.04
+const ODD_SHARE = 0.1
 const MIN_EXTRA = 6
 /** The budget up to which those run, so that slow code still gets some of them. */
 const EXTENDED_BUDGET = 1.15
@@ -264,7 +265,8 @@ class GroupSearch {
     const count = (name: string): void => void this.compared.set(name, (this.compared.get(name) ?? 0) + 1)
     this.histories += 1
     if (history.last === 'undone') this.events.add('rollbacks')
-    for (const { trouble } of listPeerCalls(mixed)) {
+    for (const { trouble, held } of listPeerCalls(mixed)) {
+      if (held !== undefined) this.events.add('late messages')
       if (trouble === 'lost') this.events.add('lost replies')
       if (trouble === 'unreachable') this.events.add('unreachable peers')
     }
@@ -288,17 +290,6 @@ function findMisdirected({ history, mixed }: PairedRuns, named?: string): PeerCa
   })
 }
 
-async function explore(explorer: Explorer, { histories, usedBudget, progress }: GroupCheckInit): Promise<Script[]> {
-  const scripts: Script[] = []
-  const count = Math.max(MIN_SCRIPTS, histories / HISTORIES_PER_SCRIPT)
-  for (let made = 0; made < count && usedBudget() < EXPLORATION_SHARE; made++) {
-    const script = await explorer.generate(made % 2 === 0 ? 'old' : 'new')
-    if (script !== undefined) scripts.push(script)
-    progress((made / count) * EXPLORATION_SHARE)
-  }
-  return scripts
-}
-
 const countExtra = ({ histories }: GroupCheckInit, share: number): number =>
   Math.max(MIN_EXTRA, Math.ceil(histories * share))
 const mayGoOn = (search: GroupSearch, { usedBudget }: GroupCheckInit, budget = EXTENDED_BUDGET): boolean =>
@@ -312,12 +303,11 @@ async function readAcross(
   init: GroupCheckInit
 ): Promise<void> {
   const seen = new Set<string>()
-  const candidates = scripts.flatMap(({ calls, reads }) => {
-    const forged = calls.findIndex(({ call }) => explorer.isInternal(call))
-    const writes = calls.slice(0, forged < 0 ? undefined : forged).filter(({ hasEffect }) => hasEffect)
+  const candidates = scripts.flatMap((explored) => {
+    const writes = explorer.listUnforged(explored).filter(({ hasEffect }) => hasEffect)
     const script = toCrossScript(
       writes.map(({ call }) => call),
-      reads.filter((one) => !explorer.isDetail(one))
+      explored.reads.filter((one) => !explorer.isDetail(one))
     )
     if (script === undefined) return []
     const before = seen.size
@@ -363,12 +353,26 @@ async function tryLargeValues(
   for (const history of large.slice(0, count)) if (mayGoOn(search, init)) await search.examine(history)
 }
 
+/** These numbers may be too large for correct code too. They get a budget of their own, since slow code has used up the rest. */
+async function tryOddNumbers(search: GroupSearch, generator: UpgradeGenerator, init: GroupCheckInit): Promise<void> {
+  const draws = new Generator(init.seed + 3)
+  const budget = init.usedBudget() + ODD_SHARE / 2
+  const hasNumbers = ({ args }: ClientCall): boolean =>
+    listLeaves(args).some((leaf) => ['number', 'bigint'].includes(typeof leaf))
+  for (let left = countExtra(init, ODD_SHARE); left > 0 && mayGoOn(search, init, budget); left--) {
+    const history = generator.next()
+    if (history !== undefined && listClientCalls(history).some(hasNumbers))
+      await search.examine(withOddNumbers(history, draws))
+  }
+}
+
 export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   const { setup, histories, usedBudget, progress } = init
   const draws = new Generator(init.seed)
   const explorer = new Explorer(setup, draws, init.excluded)
   const scripts = await explore(explorer, init)
   const generator = new UpgradeGenerator(setup, draws, explorer, scripts)
+  const races = new RaceGenerator(setup, new Generator(init.seed + 2), explorer, scripts)
   const search = new GroupSearch(setup, draws)
   search.reportHangs(explorer)
   for (let made = 0; made < histories && !search.hasFailed; made++) {
@@ -380,6 +384,8 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
       break
     }
     await search.examine(history)
+    const race = made % HISTORIES_PER_RACE === 0 && !search.hasFailed ? races.nextToCompare() : undefined
+    if (race !== undefined) await search.examine(race)
     progress(EXPLORATION_SHARE + (made / histories) * (1 - EXPLORATION_SHARE))
   }
   for (const [method, { text }] of explorer.obstacles) search.gaps.add(`${method} in a group, because ${text}`)
@@ -389,8 +395,11 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   await readAroundWrites(search, explorer, scripts, init)
   // The check of a single peer takes the samples for ordinary arguments.
   const samples = new Map([...explorer.samples].map(([method, some]) => [method, [...some]]))
-  init.beginLarge?.()
-  if (init.beginLarge !== undefined) await tryLargeValues(search, explorer, draws, init)
+  if (init.beginLarge !== undefined) {
+    init.beginLarge()
+    await tryLargeValues(search, explorer, draws, init)
+    await tryOddNumbers(search, generator, init)
+  }
   const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
   const { findings, compared, intended } = search
   return {

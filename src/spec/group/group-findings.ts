@@ -35,6 +35,19 @@ export interface GroupFinding extends Finding {
   isOfGroup: true
 }
 
+/** A history after which an invariant is not true. */
+export interface BrokenInvariant {
+  readonly history: GroupHistory
+  readonly run: GroupRun
+  readonly read: ClientCall
+  /** Whether the previous version alone breaks it too. */
+  readonly isInherited: boolean
+  /** Whether it is inherited, and holds if all peers run the new version. */
+  readonly isCorrected: boolean
+}
+
+const RACE_ADVICE =
+  'A client has called while the sender awaited a reply. After an await, read the state again, and change only what was sent.'
 const RECIPE = 'docs/tasks/migrations.md#keep-new-fields-in-entries-that-are-sent-on'
 /** The number of different calls between objects that are shown for one step. */
 const MAX_NESTED = 4
@@ -67,7 +80,8 @@ const invocationText = (method: string, args: readonly unknown[], version: numbe
 const clientCallText = ({ object, method, args, level }: ClientCall): string =>
   invocationText(method.name, args, versionAt(object.service, level))
 
-function outcomeText({ outcome, trouble }: PeerCall): string {
+function outcomeText({ outcome, trouble, held }: PeerCall): string {
+  if (held !== undefined) return held === 'calls' ? 'held' : 'executed, but the reply is held'
   if (trouble === 'unreachable') return 'unreachable'
   if (trouble === 'lost') return 'executed, but the reply is lost'
   if ('error' in outcome) return clipped(`${outcome.error}: ${outcome.text}`, MAX_CELL)
@@ -103,6 +117,8 @@ function eventText(step: Exclude<GroupStep, ClientCall>): string {
       return step.part === 'calls'
         ? `*the calls from ${step.from} to ${step.to} get lost*`
         : `*the replies from ${step.to} to ${step.from} get lost*`
+    case 'hold':
+      return `*a ${step.part === 'calls' ? 'message from' : 'reply to'} ${step.from.service.name} on ${step.from.peer} will be late*`
     case 'heal':
       return '*the network recovers*'
     case 'move':
@@ -136,7 +152,10 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
   const late = mixed.traces[steps.length]?.calls.filter((call) => !ofReads.has(call)) ?? []
   if (read === undefined && late.length === 0) return rows
   const recovery = steps.findLast(({ do: kind }) => kind !== 'call' && kind !== 'move')?.do ?? 'heal'
-  const ending = `${recovery === 'heal' ? '' : 'the network recovers, and then '}all peers ${last === 'new' ? 'upgrade' : 'roll back'}`
+  const event = recovery === 'hold' ? 'the late message arrives' : 'the network recovers'
+  const isNew = read?.object.service.isAdded === true
+  const end = last === 'new' ? 'all peers upgrade' : 'all peers roll back'
+  const ending = `${recovery === 'heal' ? '' : `${event}, and then `}${isNew ? 'time passes' : end}`
   const final = read === undefined ? [] : [callRow(read, read.object.service.levels[last])]
   return [...rows, { step: `*${ending}*`, responses: [] }, ...nestedRows(late), ...final]
 }
@@ -145,6 +164,35 @@ function adviseCache(violation: Violation): string | undefined {
   const { call } = violation.spot
   if (!isCached(violation, call)) return undefined
   return `The new version repeats an outdated response to ${call.method.name} without asking the other peers, even a day later. Make its cache expire, or clear it also after a write through another peer.`
+}
+
+const adviseRace = (...runs: GroupRun[]): string | undefined =>
+  runs.flatMap(listPeerCalls).some(({ held }) => held !== undefined) ? RACE_ADVICE : undefined
+
+export function describeBrokenInvariant({
+  history,
+  run,
+  read,
+  isInherited,
+  isCorrected
+}: BrokenInvariant): GroupFinding {
+  const response = run.responses.get(read)
+  const result = `${response?.kind === 'value' ? 'returns ' : ''}${responseText(response)}`
+  const inherited = isCorrected
+    ? '. The previous version is the cause, and the new one alone keeps it'
+    : '. The previous version alone breaks it too'
+  const advice =
+    'Correct the code or the invariant. If clients never call one of these methods, reserve it for peers with "access".'
+  return {
+    className: read.object.service.name,
+    isOfGroup: true,
+    severity: isCorrected ? 'warning' : 'broken',
+    rule: 'invariant',
+    text: `the invariant ${read.method.name}() on ${read.object.peer} ${result}${isInherited ? inherited : ''}`,
+    history: listRows(history, [run], read),
+    fix: isCorrected ? 'Real data may already break it, so repair that data.' : (adviseRace(run) ?? advice),
+    declare: []
+  }
 }
 
 /** Builds the findings of one check. */
@@ -200,6 +248,7 @@ export class GroupFindings {
       text: `the outcome of calls between peers depends on when they ${moments}: ${what}${doubt}`,
       fix:
         adviseCache(violation) ??
+        adviseRace(violation.mixed, violation.uniform) ??
         advisePlacement(violation) ??
         `${isInFlight ? inFlight : ''}Compare the arguments and the replies above with what each version expects.`
     }

@@ -25,6 +25,10 @@ export interface GroupService {
   readonly isAdded: boolean
   /** The methods whose behaviour changes on purpose. */
   readonly changes: ReadonlySet<string>
+  /** The observers that each version names as invariants. `isRepeated` is false if the new version only has them from the old one. */
+  readonly invariants: Readonly<Record<'old' | 'new', readonly string[]> & { isRepeated: boolean }>
+  /** The methods that an access list reserves for peers. */
+  readonly reserved: ReadonlySet<string>
   readonly known: KnownValues
 }
 
@@ -42,7 +46,19 @@ export interface ClientCall extends ChainCall {
   readonly asOld?: ChainMethod
 }
 
+/** One background message of an object, or its reply, is late. It arrives after the last step, and no client ever waits for it. */
+export interface Hold {
+  readonly do: 'hold'
+  readonly part: 'calls' | 'replies'
+  readonly from: Placed
+  /** The number of the object's messages that pass first. */
+  readonly skips: number
+  /** Whether time passes while the message is held, so that later messages arrive first. */
+  readonly isOvertaken: boolean
+}
+
 export type Fault =
+  | Hold
   | { readonly do: 'cut'; readonly peer: string }
   /**
    * The calls from one peer to another do not arrive, or they are executed but their caller does not learn that. A fault names no
@@ -63,7 +79,7 @@ export interface GroupHistory {
   readonly uniform: 'old' | 'new'
   readonly steps: readonly GroupStep[]
   /** The phase that all objects of both runs reach in the end. */
-  readonly last: 'new' | 'undone'
+  readonly last: Phase
   /** The calls of observers that reveal the final state. */
   readonly reads: readonly ClientCall[]
 }
@@ -89,6 +105,8 @@ export interface PeerCall {
     | { readonly value: Value }
     | { readonly error: string; readonly text: string; readonly isOutage: boolean }
   readonly trouble?: 'unreachable' | 'lost' | 'unserved' | undefined
+  /** The part of the call that was held while clients called. */
+  readonly held?: Hold['part']
 }
 
 /** What the code has done since the last trace was taken. */
@@ -109,7 +127,8 @@ export interface RunningGroup {
   move(object: Placed, phase: Phase, seed: number): Promise<Response>
   call(call: ClientCall): Promise<Response>
   setFault(fault: Fault | undefined): void
-  /** Advances the clock in jumps. The timers that are due fire once after each jump. */
+  readonly isHolding: boolean
+  /** Advances the clock in jumps, until a message gets held. The timers that are due fire once after each jump. */
   pass(jumpsMs: readonly number[], seed: number): Promise<Response>
   /** The longest delay of a timer that is set. */
   readonly longestTimerMs: number
@@ -136,6 +155,10 @@ export interface PlayOptions {
   readonly isReseeded?: boolean
   /** Whether a day passes before each read among the steps. */
   readonly delaysReads?: boolean
+  /** Whether each start of an object gets other random numbers, as it would on a real peer. */
+  readonly reseedsStarts?: boolean
+  /** Whether the slowest timers fire several times before the final reads. */
+  readonly waitsLonger?: boolean
   readonly isFresh?: boolean
   readonly keepsEntries?: boolean
 }
@@ -156,12 +179,15 @@ export interface GroupRun {
 export const STEP_JUMPS_MS = [200, 800, 4_000, 10_000, 15_000]
 /** The jumps after the last fault has ended, which must outlast a back-off. */
 const RECOVERY_JUMPS_MS = [...STEP_JUMPS_MS, 30_000, 60_000, 120_000]
+/** The jumps after a step while a message is overtaken. Those of two steps stay below the timeout of a call. */
+const OVERTAKING_JUMPS_MS = [200, 800, 2_000]
 const LONG_BACKOFF_MS = 1_800_000
 const LONGEST_INTERVAL_MS = 86_400_000
 const SLOWER = 4
 const OTHER_SEED = 7_919
 
-export const isFault = (step: GroupStep): step is Fault => step.do === 'cut' || step.do === 'lose'
+export const isFault = (step: GroupStep): step is Fault => ['cut', 'lose', 'hold'].includes(step.do)
+export const isRemote = ({ from, to }: PeerCall): boolean => to !== undefined && to.object !== from.object
 export const isUpgraded = ({ levels }: GroupService): boolean => levels.old !== levels.new
 export const versionAt = ({ versions }: GroupService, level: number): number => versions[level]!.version
 export const listClientCalls = ({ steps }: GroupHistory): ClientCall[] => steps.filter((step) => step.do === 'call')
@@ -218,6 +244,7 @@ class Player {
   readonly #options: PlayOptions
   readonly #seed: number
   #pending: Trace[] = []
+  #starts = 0
 
   constructor(setup: GroupSetup, history: GroupHistory, isMixed: boolean, options: PlayOptions) {
     this.#setup = setup
@@ -254,9 +281,18 @@ class Player {
     if (isRead && this.#options.delaysReads === true) await this.#pass([LONGEST_INTERVAL_MS, ...STEP_JUMPS_MS])
     if (step.do === 'heal') group.setFault(undefined)
     else if (step.do === 'call') await this.#call(step)
-    else this.#expect(await group.move(step.object, this.#isMixed ? step.phase : this.#history.uniform, this.#seed))
+    else await this.#move(step.object, this.#isMixed ? step.phase : this.#history.uniform)
     const movesTogether = step.do === 'move' && next?.do === 'move'
-    if (!movesTogether) await this.#pass(STEP_JUMPS_MS)
+    if (group.isHolding) await this.#passWhileHeld(next)
+    else if (!movesTogether) await this.#pass(STEP_JUMPS_MS)
+  }
+
+  /** The sender's timer must not fire before the message arrives, or it would send what the sender is about to lose. */
+  async #passWhileHeld(next: GroupStep | undefined): Promise<void> {
+    const isOvertaken = this.#history.steps.some((step) => step.do === 'hold' && step.isOvertaken)
+    if (isOvertaken) this.#expect(await this.#group.pass(OVERTAKING_JUMPS_MS, this.#seed))
+    // Two calls in one millisecond might get the same id.
+    else if (next !== undefined) this.#expect(await this.#group.pass([1], this.#seed))
   }
 
   /** The work in flight is finished before the last upgrades, so that the uniform run never migrates it. */
@@ -268,6 +304,8 @@ class Player {
     const written = this.#listEntries()
     await this.#moveAll(last)
     await this.#pass(RECOVERY_JUMPS_MS)
+    for (let left = this.#options.waitsLonger === true ? SLOWER : 0; left > 0; left--)
+      await this.#pass([Math.max(LONG_BACKOFF_MS, this.#longestTimerMs), ...STEP_JUMPS_MS])
     if (written.size > 0) this.run.entries = { written, final: this.#listEntries() }
     for (const read of reads) await this.#call(read)
   }
@@ -295,12 +333,21 @@ class Player {
   }
 
   async #moveAll(phase: Phase): Promise<void> {
-    for (const object of this.#setup.objects) this.#expect(await this.#group.move(object, phase, this.#seed))
+    for (const object of this.#setup.objects) await this.#move(object, phase)
+  }
+
+  async #move(object: Placed, phase: Phase): Promise<void> {
+    if (this.#options.reseedsStarts === true) this.#starts += 1
+    this.#expect(await this.#group.move(object, phase, this.#seed + this.#starts))
+  }
+
+  get #longestTimerMs(): number {
+    return Math.min(this.#group.longestTimerMs, LONGEST_INTERVAL_MS)
   }
 
   async #pass(jumpsMs: readonly number[]): Promise<void> {
     // A version may send only every few minutes.
-    const longestMs = Math.min(this.#group.longestTimerMs, LONGEST_INTERVAL_MS)
+    const longestMs = this.#longestTimerMs
     const slowly = [...jumpsMs, ...(longestMs > jumpsMs.at(-1)! ? [longestMs] : [])]
     const jumps = this.#options.isSlow === true ? slowly.flatMap((ms) => Array<number>(SLOWER).fill(ms)) : jumpsMs
     this.#expect(await this.#group.pass(jumps, this.#seed + this.run.traces.length))

@@ -47,9 +47,9 @@ export async function playPair(setup: GroupSetup, history: GroupHistory, options
   return { history, mixed, uniform: await playGroup(setup, history, 'uniform', options) }
 }
 
-/** Whether a call could not be served, so that its work may have waited. */
-export const isDelayed = ({ trouble, outcome }: PeerCall): boolean =>
-  trouble !== undefined ||
+/** Whether a call could not be served or was held, so that its work may have waited. */
+export const isDelayed = ({ trouble, held, outcome }: PeerCall): boolean =>
+  (trouble ?? held) !== undefined ||
   ('error' in outcome && (outcome.isOutage || ['Disallowed', 'Retired'].includes(outcome.error)))
 
 const shapeOfResponse = (response: Response | undefined): string =>

@@ -64,9 +64,13 @@ const MAX_POPULATED = 9
 /** A call without an effect is kept only the first few times that it behaves in a certain way. */
 const RARE = 3
 const MAX_SAMPLES = 8
+const HISTORIES_PER_SCRIPT = 4
+const MIN_SCRIPTS = 50
+/** The share of the budget after which no further script is generated. */
+export const EXPLORATION_SHARE = 0.3
 /** Each item of a list may cause a call between peers. */
 const MAX_ITEMS = 130
-const SEEDS = 2 ** 30
+export const SEEDS = 2 ** 30
 
 export const nameOf = (service: GroupService, method: string): string => `${service.name}.${method}`
 
@@ -155,6 +159,12 @@ export class Explorer {
     return method.kind === 'mutator' && this.internal.has(nameOf(object.service, method.name))
   }
 
+  /** Returns the calls of a script up to the first one that forges a message. */
+  listUnforged({ calls }: Script): readonly ScriptedCall[] {
+    const forged = calls.findIndex(({ call }) => this.isInternal(call))
+    return forged < 0 ? calls : calls.slice(0, forged)
+  }
+
   /**
    * Whether a read only shows a detail of the protocol, such as a replica or a forwarding address. The new version may arrange those
    * differently, and the observer that asks for them shows what clients see.
@@ -226,6 +236,8 @@ export class Explorer {
       [...new Set(levelsOf(service))].flatMap((level) =>
         service.versions[level]!.methods.flatMap((method): Callable[] => {
           const isChanged = method.kind === 'observer' && service.changes.has(method.name)
+          // The observers that an invariant asks would count as details of the protocol, and no longer be compared.
+          if ([...service.invariants.old, ...service.invariants.new].includes(method.name)) return []
           return isChanged || this.obstacles.has(titleOf(service, method.name, level)) ? [] : [[service, level, method]]
         })
       )
@@ -442,4 +454,20 @@ export class Explorer {
     this.failure = response
     throw new Stopped()
   }
+}
+
+/** Generates the scripts for a number of histories, for the clients of each phase in turn. */
+export async function explore(
+  explorer: Explorer,
+  { histories, usedBudget, progress }: { histories: number; usedBudget(): number; progress(share: number): void },
+  phases: readonly Script['phase'][] = ['old', 'new']
+): Promise<Script[]> {
+  const scripts: Script[] = []
+  const count = Math.max(MIN_SCRIPTS, histories / HISTORIES_PER_SCRIPT)
+  for (let made = 0; made < count && usedBudget() < EXPLORATION_SHARE; made++) {
+    const script = await explorer.generate(phases[made % phases.length]!)
+    if (script !== undefined) scripts.push(script)
+    progress((made / count) * EXPLORATION_SHARE)
+  }
+  return scripts
 }

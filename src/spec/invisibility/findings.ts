@@ -18,7 +18,7 @@ export interface Finding {
   severity: Severity
   /**
    * The kind of finding. `response` means that two peers responded differently. `type` means that a response does not match its
-   * declared type. For `stored`, see `missed-writes.ts` and `cross-reads.ts`. The last three are found in a group.
+   * declared type. For `stored`, see `missed-writes.ts` and `cross-reads.ts`. The last four are found in a group.
    */
   rule:
     | 'crash'
@@ -31,6 +31,7 @@ export interface Finding {
     | 'peer call'
     | 'group state'
     | 'lost field'
+    | 'invariant'
   text: string
   /** The shortest failing history that was found, with the outcome of each step on one or two peers. */
   history: { step: string; responses: string[] }[]

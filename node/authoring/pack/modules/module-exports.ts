@@ -33,6 +33,7 @@ export interface Statics {
   /** The value of `static interchangeable`. */
   interchangeable?: boolean | 'invalid'
   servesOldClients?: boolean
+  invariants?: string[] | 'invalid'
   /** Why `static metrics` is invalid, if it is. The child validates the field, because its value may not be serializable. */
   metricsFault?: string | undefined
   /** The methods that the class implements or inherits. */
@@ -244,6 +245,9 @@ function hashMethod(prototype: object, name: string): string {
   return hash('sha256', String(property.value))
 }
 
+const listInvariants = ({ invariants = [] }: any): string[] | 'invalid' =>
+  Array.isArray(invariants) && invariants.every((one) => typeof one === 'string') ? invariants : 'invalid'
+
 /** Collects the static fields of a class, and other facts about it that `pack` needs. */
 export function staticsOf(exported: any): Statics {
   const { methods, calls, intercepts, metrics, interchangeable = false } = exported
@@ -255,6 +259,7 @@ export function staticsOf(exported: any): Statics {
     intercepts,
     interchangeable: typeof interchangeable === 'boolean' ? interchangeable : 'invalid',
     servesOldClients: exported.servesOldClients === true,
+    invariants: listInvariants(exported),
     metricsFault: metricsFault(metrics),
     implemented,
     code: Object.fromEntries(implemented.map((name) => [name, hashMethod(exported.prototype, name)])),

@@ -144,6 +144,19 @@ export const withCachedLookup = (lifetimeMs: number): Version => ({
   fields: "past: 'subtype'"
 })
 
+/** Version 2 settles the whole outbox in one call. @param settled the keys that it deletes after a round */
+const withBatches = (settled: string): Version =>
+  withForm('{}', {
+    "settle: 'mutator'": "settle: 'mutator', clear: 'mutator'",
+    '  async sendAll(': `  clear(keys: string[]): void { for (const key of ${settled}) this.state.delete(key) }
+  async sendAll(`,
+    "    for (const [key, { peer, ...transfer }] of this.state.entries({ prefix: 'out/' }))": `const sent = [...this.state.entries({ prefix: 'out/' })]
+    for (const [key, { peer, ...transfer }] of sent)`,
+    'await this.context.self.settle(key, isAccepted)': 'if (!isAccepted) await this.context.self.settle(key, false)',
+    "this.context.log('will retry', { reason: String(error) }) }":
+      'return }\n    if (sent.length > 0) await this.context.self.clear(sent.map(([key]) => key))'
+  })
+
 /** Each mistake with the rule of its finding. */
 export const MISTAKES: Record<string, [Version, rule: string]> = {
   'calls a version that lacks the method': [withForm('{}', { ...RENAMED, 'Store: 2': 'Store: 1' }), 'peer call'],
@@ -175,10 +188,15 @@ export const MISTAKES: Record<string, [Version, rule: string]> = {
     withForm('{}', { 'start(): void {': 'start(): void { this.context.members()[0]?.name.trim();' }),
     'start'
   ],
+  'also clears what was queued while it was sending': [
+    withBatches("[...this.state.entries({ prefix: 'out/' })].map(([key]) => key)"),
+    'group state'
+  ],
   'derives the id of a retry differently': [withForm('{}', { 'peer + key': "peer + ':' + key" }), 'group state']
 }
 
 export const CORRECT: Record<string, Version> = {
+  'clears the outbox in one call': withBatches('keys'),
   'renames a method between peers': withForm('{}', RENAMED),
   'changes the units of queued messages': withForm(queueInCents(100), IN_CENTS),
   'changes a reply, with adapters by hand': withWords("reply ? 'accepted' : 'refused'"),
