@@ -48,7 +48,7 @@ export const SHARED_MEMORY = '/dev/shm'
 export const temporarySource = (directory: string, path: string): string =>
   join(directory, path.slice(1).replaceAll('/', '-'))
 
-const SYSTEM = ['/usr', '/lib', '/lib64', '/bin', '/sbin']
+export const SYSTEM = ['/usr', '/lib', '/lib64', '/bin', '/sbin']
 /** The entries of /etc that are mounted directly: Debian's alternatives, and settings for the linker, cryptography and Java. */
 const SETTINGS = /^(alternatives|ld\.so\.(cache|conf|conf\.d)|ld-musl-.*\.path|crypto-policies|java-.*)$/
 const CERTIFICATES = ['/etc/pki/tls/certs', '/etc/pki/ca-trust/extracted']

@@ -15,6 +15,7 @@ import { findProgram } from '../../base/os/processes.ts'
 import { isAtLimit, obstacle } from '../../base/os/system-errors.ts'
 import { PACKAGE_DIRECTORY } from '../../base/startup/package.ts'
 import { STABLE_ATTEMPT, STABLE_TEMPORARY } from '../process-protocol/stable-paths.ts'
+import { listNodeLibraries } from './node-libraries.ts'
 import { nameServerFlags, OUTER_FLAGS } from './outside-network.ts'
 import { mountFlags, type Reach } from './sandbox-mounts.ts'
 
@@ -220,7 +221,7 @@ export function confinedProgram(
 
 function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly string[] = []): string[] {
   const { network, readable, hostName } = reach
-  const own = [process.execPath, realpathSync(process.execPath), ...programDirectories()]
+  const own = [process.execPath, realpathSync(process.execPath), ...listNodeLibraries(), ...programDirectories()]
   return [
     ...['--unshare-all', ...(network === false ? [] : ['--share-net']), '--die-with-parent'],
     ...(hostName === undefined ? [] : ['--hostname', hostName]),

@@ -1,9 +1,11 @@
 /** Tests confinement by bubblewrap (SPEC H9). process-host.long.test.ts checks that confined code still works. */
 import assert from 'node:assert/strict'
-import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { networkInterfaces, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { findProgram } from '../../../../node/base/os/processes.ts'
+import { PACKAGE_DIRECTORY } from '../../../../node/base/startup/package.ts'
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
 import { commandLine, resolveSandbox, trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -15,6 +17,31 @@ after(() => removeDirectory(compiledDirectory))
 const { bwrap } = await trySandbox()
 
 describe('host, sandbox', () => {
+  it("H9 it has the libraries that Node.js loads from outside of the system's directories, and nothing next to them", function () {
+    if (bwrap === null || findProgram('cc') === null) return this.skip() // lacks: bubblewrap and a C compiler
+    const prefix = join(compiledDirectory, 'prefix')
+    for (const name of ['bin', 'lib']) mkdirSync(join(prefix, name), { recursive: true })
+    const compile = (input: string, ...flags: string[]) =>
+      execFileSync('cc', ['-xc', '-', ...flags], { input, cwd: prefix })
+    const other = join(prefix, 'lib/other')
+    writeFileSync(other, '')
+    compile(
+      `#include <unistd.h>\nint seesOther() { return !access("${other}", F_OK); }`,
+      '-shared',
+      '-fPIC',
+      '-olib/real'
+    )
+    symlinkSync('real', join(prefix, 'lib/libnode.so'))
+    const linking = ['-Llib', '-lnode', '-Wl,-rpath,$ORIGIN/../lib']
+    compile('int seesOther(); int main() { return seesOther(); }', '-obin/node', ...linking)
+    const script = `
+      process.execPath = '${prefix}/bin/node'
+      const { trySandbox } = await import('${PACKAGE_DIRECTORY}/node/peer/processes/sandbox.ts')
+      console.log(JSON.stringify(await trySandbox()))`
+    const tried = execFileSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' })
+    assert.equal(JSON.parse(tried).bwrap, bwrap, tried)
+  })
+
   describe('where bubblewrap does not work', () => {
     const place = new Place()
     const path = process.env['PATH']
