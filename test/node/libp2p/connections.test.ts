@@ -1,11 +1,17 @@
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
+import { circuitRelayServer, circuitRelayTransport } from '@libp2p/circuit-relay-v2'
 import { generateKeyPair } from '@libp2p/crypto/keys'
+import { identify } from '@libp2p/identify'
 import type { Libp2p } from '@libp2p/interface'
+import { tcp } from '@libp2p/tcp'
 import { multiaddr } from '@multiformats/multiaddr'
 import { encode } from '../../../node/base/encoding/cbor.ts'
 import { overlayProtocols } from '../../../node/peer/network/network.ts'
+import { returnPeer } from '../../../node/platform/export/return-peer.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
+import { freePort } from '../../harness/free-port.ts'
 import {
   addressesOf,
   isTagged,
@@ -44,6 +50,71 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     await discover(a, b)
     await untilNeighbours(a, b)
     assert.deepEqual([opened.filter((one) => one.startsWith('/upstart/')), await isTagged(a, stranger)], [[], false])
+  })
+
+  it('N40: the peer closes the connections that it has opened, unless the owner uses them', async () => {
+    const a = await nodes.start('a')
+    const [dialled, chatting, tagged, unused] = [
+      await nodes.stranger(),
+      await nodes.stranger(),
+      await nodes.stranger(),
+      await nodes.stranger()
+    ]
+    const isConnected = (other: Libp2p): boolean => a.getConnections(other.peerId).length > 0
+    await a.dial(dialled.getMultiaddrs())
+    await a.peerStore.merge(tagged.peerId, { tags: { chat: { value: 1 } } })
+    let echo: Promise<() => Promise<void>> | undefined
+    a.addEventListener('peer:identify', ({ detail }) => {
+      if (detail.peerId.equals(chatting.peerId)) echo ??= openChat(a, chatting)
+    })
+    for (const one of [chatting, tagged]) await discover(a, one)
+    await until('they are probed', () => echo !== undefined && isConnected(tagged))
+    const closed = new Promise((resolve) => unused.addEventListener('peer:disconnect', resolve))
+    await discover(a, unused)
+    await closed
+    assert.deepEqual([dialled, chatting, tagged].map(isConnected), [true, true, true])
+    await (await echo!)()
+  })
+
+  it('N41: probes leave room for visitors', async () => {
+    const a = await nodes.start('a', {}, { connectionManager: { maxConnections: 4 } })
+    const strangers = await Promise.all(Array.from({ length: 6 }, () => nodes.stranger()))
+    for (const one of strangers) await discover(a, one)
+    await until('one is probed', () => a.getConnections().length > 0 && a.getDialQueue().length === 0)
+    await (await nodes.stranger()).dial(a.getMultiaddrs())
+  })
+
+  it('N41: the status names a relay that limits a connection, and a later direct connection counts', async () => {
+    const relay = await nodes.stranger({ services: { identify: identify(), circuit: circuitRelayServer() } })
+    const isRelayed = (address: unknown): boolean => `${address}`.includes('p2p-circuit')
+    let isPunched = false
+    const hidden = {
+      addresses: { listen: ['/ip4/127.0.0.1/tcp/0', `${relay.getMultiaddrs()[0]}/p2p-circuit`] },
+      transports: [tcp(), circuitRelayTransport()],
+      connectionGater: { denyDialMultiaddr: (to: unknown) => !isPunched && !`${to}`.includes(`${relay.peerId}`) }
+    }
+    const a = await nodes.start('a', { allowAnyCaller: true }, hidden)
+    const b = await nodes.start('b', { allowAnyCaller: true }, hidden)
+    const problems = () => a.services.upstart.status().problems.filter(({ value }) => value === `${b.peerId}`)
+    await a.dial(b.getMultiaddrs().filter(isRelayed))
+    await until('the problem is listed', () => problems().length > 0)
+    assert.match(problems()[0]!.cause, new RegExp(`only through the relay /ip4/.*/p2p/${relay.peerId},`))
+    // Both peers dial each other once, fail, and give up.
+    await until('nobody dials', () => a.getDialQueue().length + b.getDialQueue().length === 0)
+    isPunched = true
+    const direct = b.getMultiaddrs().filter((one) => !isRelayed(one))
+    await a.dial(direct, { force: true })
+    isPunched = false
+    await untilNeighbours(a, b)
+    assert.deepEqual(problems(), [])
+  })
+
+  it('N41: two members that announce no address become neighbours', async () => {
+    const a = await nodes.start('a', {}, { addresses: { listen: [] } })
+    const addresses = { listen: [`/ip4/127.0.0.1/tcp/${await freePort()}`], announceFilter: () => [] }
+    const b = await nodes.start('b', {}, { addresses })
+    await a.dial(multiaddr(addresses.listen[0]))
+    await untilNeighbours(a, b)
   })
 
   it('N41: a node that has gained the service is found at its new address', async () => {
@@ -147,6 +218,19 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     )
     assert.deepEqual([b.status, await isTagged(b, a), knows(a, b.peerId)], ['started', false, false])
     await echo()
+
+    await b.stop()
+    await b.start()
+    // A program adds its listeners only after the start.
+    const again = record(b, 'stopped')
+    await until('the restart is reported', () => again.length > 0)
+    assert.deepEqual(again, [{ reason: 'left' }])
+    assert.throws(() => b.services.upstart.status(), { message: /has left its fleet.*upstart return --data / })
+    assert.equal(await returnPeer(join(fleet.directory, 'b')), 'stopped')
+    await b.stop()
+    await b.start()
+    await untilNeighbours(a, b)
+    assert.equal(again.length, 1)
   })
 
   it('N40: of two nodes with one key, one emits "stopped" with the cause', async () => {

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict'
+import { execFile, spawnSync } from 'node:child_process'
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify, stripVTControlCharacters } from 'node:util'
 import { circuitRelayTransport } from '@libp2p/circuit-relay-v2'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { tcp } from '@libp2p/tcp'
 import { multiaddr } from '@multiformats/multiaddr'
+import { buildSync } from 'esbuild'
+import { PACKAGE_DIRECTORY } from '../../../node/base/startup/package.ts'
 import { createPeer } from '../../../node/index.ts'
 import { upstart } from '../../../node/libp2p.ts'
 import { withOptionNames } from '../../../node/peer/config/options.ts'
@@ -50,6 +54,62 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     await nodes.start('a', { root }, { privateKey })
   })
 
+  it('libp2p 2, whose registrar has no middleware, is refused', () => {
+    const create = upstart({ data: join(fleet.directory, 'a'), root: fleet.keys.rootBytes })
+    assert.throws(() => create({ registrar: { handle() {} } } as never), { name: 'Usage', message: /needs libp2p 3/ })
+  })
+
+  it('an old Node.js is refused before it meets syntax that it cannot parse', () => {
+    const entry = 'node/libp2p.ts'
+    const { inputs } = buildSync({
+      ...{ absWorkingDir: PACKAGE_DIRECTORY, entryPoints: [entry], packages: 'external' },
+      ...{ platform: 'node', format: 'esm', bundle: true, write: false, metafile: true }
+    }).metafile
+    const loaded = new Set([entry])
+    for (const file of loaded)
+      for (const { path, kind, external } of inputs[file]!.imports)
+        if (kind === 'import-statement' && !external) loaded.add(path)
+    const isTooNew = (file: string) => /^\s*(await )?using /m.test(readFileSync(join(PACKAGE_DIRECTORY, file), 'utf8'))
+    assert.deepEqual([...loaded].filter(isTooNew), [])
+    const asOld = "Object.defineProperty(process.versions, 'node', { value: '24.10.0' })"
+    const script = `${asOld}; await import('./${entry}')`
+    const { stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: PACKAGE_DIRECTORY })
+    assert.match(String(stderr), /needs Node\.js 24\.11 or newer, but this is 24\.10\.0/)
+  })
+
+  it('relative paths keep their meaning when the program changes its directory', async () => {
+    const before = process.cwd()
+    try {
+      process.chdir(fleet.directory)
+      const node = await nodes.start('a', { data: 'a', root: 'root.json' })
+      await node.services.upstart.inject(fleet.statement({ what: 'pause', target: null }))
+      await node.stop()
+      process.chdir('a')
+      await node.start()
+      assert.equal(node.services.upstart.status().pauses.length, 1)
+    } finally {
+      process.chdir(before)
+    }
+  })
+
+  it('D3: the directory stays locked after the program has read its files', async () => {
+    await nodes.start('a')
+    const data = join(fleet.directory, 'a')
+    assert.equal((await run('backup', 'saved', '--data', 'a')).code, 0)
+    readFileSync(join(data, 'peer.sqlite'))
+    const script = `
+      import { isStoreLocked } from './node/cli/on-host/peer-presence.ts'
+      import { openStore } from './node/peer/store/store.ts'
+      import { restore } from './node/platform/backups/restore.ts'
+      const [data, backup] = process.argv.slice(1)
+      const nameError = (act) => Promise.try(act).catch((error) => error.name)
+      const restored = await nameError(() => restore({ backup, data, replace: true, members: [], say() {} }))
+      console.log(isStoreLocked(data), await nameError(() => openStore(data)), restored)`
+    const args = ['--input-type=module', '-e', script, data, join(fleet.directory, 'saved')]
+    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: PACKAGE_DIRECTORY })
+    assert.equal(stripVTControlCharacters(stdout), 'true Locked Locked\n')
+  })
+
   it('a node without identify is refused', async () => {
     const services = { upstart: upstart({ data: join(fleet.directory, 'a'), root: fleet.keys.rootBytes }) }
     await assert.rejects(nodes.stranger({ services }), { name: 'UnmetServiceDependenciesError' })
@@ -77,6 +137,8 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
       [{ root: '/dev/zero' }, /^the option root \/dev\/zero: it is larger than \d+ MiB/],
       [{ root }, /upstart admit 12D3.*the option ticket/s],
       [{ memoryLimitMib: 1 }, /^upstart: memoryLimitMib: /],
+      [{ onLog: console }, /onLog is not a function/],
+      [{ bootstrap: [7] }, /^upstart: bootstrap\.0: /],
       [{ listen: [] }, /listen is not an option/],
       [
         { joinTimeoutMs: 1000, bootstrap: [`/ip4/127.0.0.1/tcp/1/p2p/${(await nodes.stranger()).peerId}`] },
