@@ -189,6 +189,7 @@ export interface RestoreOptions extends Partial<ConnectionOptions> {
   replace?: boolean
   acceptDamagedCode?: boolean
   service?: string
+  otherPeer?: boolean
   owner?: string
   configuration?: string
   wholeGroup?: string[]
@@ -203,6 +204,8 @@ export async function restoreCommand(
   const { service } = options
   if (service !== undefined && options.configuration !== undefined)
     throw conflict('--service restores one service, whereas --configuration belongs to the whole peer')
+  if (service === undefined && options.otherPeer === true)
+    throw conflict('--other-peer needs --service, because a whole backup brings back the peer that made it')
   const about = readAbout(backup)
   const chosen = Object.fromEntries(Object.entries(about.objects).filter(([name]) => name === (service ?? name)))
   const notes = [
@@ -217,6 +220,7 @@ export async function restoreCommand(
     replace: options.replace === true,
     acceptsDamagedCode: options.acceptDamagedCode,
     service,
+    isOfOtherPeer: options.otherPeer,
     owner: options.owner === undefined ? undefined : await lookUpUser(options.owner),
     configuration: options.configuration && resolve(options.configuration),
     members: (options.wholeGroup ?? []).map((path) => resolve(path)),

@@ -395,6 +395,7 @@ export const restoreCommand = defineCommand<RestoreOptions>({
         'delete the current data of the peer; with --configuration, also overwrite configuration files that differ'
       )
       .option('--service <name>', 'with --replace: restore only this service, and keep all other data')
+      .option('--other-peer', 'with --service: take the data from the backup of a peer that this one replaces')
       .option('--accept-damaged-code', 'leave out damaged code and caches; the peer fetches bundles from other peers')
       .option('--configuration <dir>', 'also restore peer.yaml, root.json and peer.ticket to this directory')
       .option(

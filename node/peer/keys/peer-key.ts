@@ -57,7 +57,7 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
 export function useBorrowedKey(data: string, key: PeerKey, known: string | undefined): PeerKey {
   if (known !== undefined && known !== key.peer)
     throw new Refusal('Usage', `${data} belongs to peer ${known}, but this libp2p node is ${key.peer}`, {
-      fix: 'pass the same privateKey to createLibp2p at every start, because libp2p otherwise generates a new key. If the earlier key is lost, move the directory away to start a new peer'
+      fix: 'pass the same privateKey to createLibp2p at every start, because libp2p otherwise generates a new key. If the earlier key is lost, follow "Replace a lost key" in docs/tasks/backups.md'
     })
   writeAtomically(join(data, TOKEN_FILE), `${key.peer} ${localToken(key.seed)}\n`, { mode: 0o600 })
   return key
@@ -100,8 +100,7 @@ export function localSeed(seed: Uint8Array): Uint8Array {
   return createHash('sha256').update('upstart-peer: the identity of this host\n').update(seed).digest()
 }
 
-const RESTORE =
-  'restore the key from a backup. Otherwise move the whole directory away, start a new peer, and add that peer to the roster'
+const RESTORE = 'restore the key from a backup. Otherwise follow "Replace a lost key" in docs/tasks/backups.md'
 
 const START_NODE = "that peer runs on another program's libp2p node, which has the key, so start that program instead"
 

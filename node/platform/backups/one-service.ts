@@ -27,6 +27,8 @@ export interface ServiceRestoreInit {
   data: string
   draft: string
   service: string
+  /** Whether the backup may be that of another peer of the fleet, such as one whose key is lost. */
+  isOfOtherPeer?: boolean | undefined
 }
 
 /** @throws Refusal if the backup has no data of the service, or if there is no peer to restore it to */
@@ -58,19 +60,21 @@ export class ServiceRestore {
 
   /**
    * Copies the peer's store into the draft. No peer can start while the draft exists.
-   * @throws Refusal if the data directory is not that of the peer that made the backup
+   * @throws Refusal if the data directory is not that of the peer that made the backup, nor meant to replace it
    */
   static async begin(init: ServiceRestoreInit): Promise<ServiceRestore> {
     const { backup, about, data, draft, service } = init
     mkdirSync(presentIn(draft), { mode: 0o700 })
     const stored = await readStoredPeer(data, presentIn(draft))
-    if (stored.peer !== about.peer || stored.fleet !== about.fleet)
+    if (stored.fleet !== about.fleet)
+      throw new Refusal('WrongFleet', `${backup} is a backup of a peer in another fleet`, {
+        fix: 'choose a backup of this peer'
+      })
+    if (stored.peer !== about.peer && init.isOfOtherPeer !== true)
       throw new UsageRefusal(
         'WrongBackup',
         `${backup} is a backup of peer ${about.peer}, but ${data} belongs to another peer`,
-        {
-          fix: 'choose a backup of this peer'
-        }
+        { fix: 'choose a backup of this peer. If this peer replaces that one for good, add --other-peer' }
       )
     const present = stored.installed.find(({ object }) => object === service)
     if (present === undefined)
@@ -79,6 +83,16 @@ export class ServiceRestore {
       throw new Refusal('Usage', `the data of ${service} is being returned to its original service`, {
         fix: advise('repair', 'first finish returning the data', upstart`adopt ${service} --data ${data} --undo`)
       })
+    // This peer may have yet to hear of the version that has written the other one's data.
+    const { version } = about.objects[service]!
+    if (stored.peer !== about.peer && version > present.current.version)
+      throw new Refusal(
+        'Usage',
+        `${backup} has version ${version} of ${service}, which the peer in ${data} does not run yet`,
+        {
+          fix: 'start that peer, wait until it has upgraded, and stop it again'
+        }
+      )
     return new ServiceRestore(init, present)
   }
 

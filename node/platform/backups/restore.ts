@@ -47,6 +47,8 @@ export interface RestoreInit {
   acceptsDamagedCode?: boolean | undefined
   /** The only service to restore. By default the whole peer is restored. */
   service?: string | undefined
+  /** Whether that service may come from the backup of another peer. */
+  isOfOtherPeer?: boolean | undefined
   /** Backups of the other group members, which are used if every member has lost its state. */
   members: readonly string[]
   /** The owner of the data directory if it has to be created. By default it gets the owner of its parent. */

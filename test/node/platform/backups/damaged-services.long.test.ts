@@ -189,7 +189,12 @@ describe('a damaged service (SPEC D34, D35)', function () {
     const refusal = async (flags: string, data?: string) => (await upstart(`restore good ${flags}`, data)).error
     assert.match(await refusal('--service Cart'), /current data of Cart.*--replace/)
     assert.match(await refusal('--service Shop --replace'), /no service named Shop.*Cart, Wiki/)
-    assert.match(await refusal('--service Cart --replace', 'p2'), /another peer/)
+    assert.match(await refusal('--service Cart --replace', 'p2'), /another peer.*--other-peer/)
+    assert.match(await refusal('--replace --other-peer', 'p2'), /needs --service/)
+    commit('p3', ['identity', 'p3'], ['fleet', 'f'], install('Cart', 0))
+    assert.match(await refusal('--service Cart --replace --other-peer', 'p3'), /version 1 of Cart.*not run yet/)
+    commit('p3', ['fleet', 'g'])
+    assert.match(await refusal('--service Cart --replace --other-peer', 'p3'), /another fleet/)
     assert.match(await refusal('--service Cart', 'empty'), /no peer was ever started.*omit --service/)
     assert.equal(fs.existsSync(at('empty')), false)
     assert.match(await refusal('--service Cart --configuration etc'), /whole peer/)
