@@ -47,15 +47,20 @@ export function parseTime(text: string): number | undefined {
   return Number.isNaN(ms) ? undefined : ms
 }
 
-/** Formats a duration, rounded up to a whole number of one unit. */
-export function formatDuration(ms: number): string {
-  if (ms < 1000) return `${Math.ceil(ms)}ms`
-  const seconds = Math.ceil(ms / 1000)
+function formatRounded(ms: number, round: (value: number) => number): string {
+  if (ms < 1000) return `${round(ms)}ms`
+  const seconds = round(ms / 1000)
   if (seconds < 120) return `${seconds}s`
-  if (seconds < 7200) return `${Math.ceil(seconds / 60)}m`
-  if (seconds < 172800) return `${Math.ceil(seconds / 3600)}h`
-  return `${Math.ceil(seconds / 86400)}d`
+  if (seconds < 7200) return `${round(seconds / 60)}m`
+  if (seconds < 172800) return `${round(seconds / 3600)}h`
+  return `${round(seconds / 86400)}d`
 }
+
+/** Formats a duration, rounded up to a whole number of one unit, so that a wait is over when the stated time has passed. */
+export const formatDuration = (ms: number): string => formatRounded(ms, Math.ceil)
+
+/** Formats a time that has passed. It is rounded down, as a clock shows it. */
+export const formatElapsed = (ms: number): string => formatRounded(ms, Math.floor)
 
 /** Each evaluation of a schedule formats the same few deadlines again. */
 const FORMATTED_TIMES = new Map<number, string>()

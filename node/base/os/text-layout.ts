@@ -1,6 +1,6 @@
 /** Formats text for a terminal: tables, wrapped or truncated lines, times, sizes and colours. */
 import { styleText } from 'node:util'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../src/schedule/duration.ts'
 
 const mapLines = (text: string, change: (line: string) => string): string => text.split('\n').map(change).join('\n')
 
@@ -85,7 +85,7 @@ export function sinceWhen(sinceMs: number, nowMs: number): string {
     .toISOString()
     .replace('T', ' ')
     .replace(/\.\d+Z$/, 'Z')
-  return `${formatDuration(Math.max(0, nowMs - sinceMs))} (since ${when})`
+  return `${formatElapsed(Math.max(0, nowMs - sinceMs))} (since ${when})`
 }
 
 const KIB = 1024

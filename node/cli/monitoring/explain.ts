@@ -5,7 +5,7 @@
 
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
-import { formatDuration, formatTime } from '../../../src/schedule/duration.ts'
+import { formatElapsed, formatTime } from '../../../src/schedule/duration.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../base/os/text-layout.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES } from '../../peer/keys/key-names.ts'
 import { findCase } from '../../peer/status/health/fleet-health.ts'
@@ -122,7 +122,7 @@ function explanationText(
   if (peer.gone && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
   for (const { severity, since, text, cause, remedy } of inOneLine(problemsOf(status, peer))) {
     const ageMs = Date.parse(status.at) - Date.parse(since)
-    const lasting = ageMs < 1000 ? '' : ` for ${formatDuration(ageMs)}`
+    const lasting = ageMs < 1000 ? '' : ` for ${formatElapsed(ageMs)}`
     lines.push(`${LABELS[severity]}${lasting}: ${text}${cause === null ? '' : `: ${cause}`}`)
     lines.push(remedyLines(remedy, columns, '  fix: '))
   }

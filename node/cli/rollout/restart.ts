@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatOption, option, step, upstart } from '../../../src/remedy.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatDuration, formatElapsed } from '../../../src/schedule/duration.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
 import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
@@ -85,7 +85,7 @@ export async function restart(
       only
     })
     if (plan.isContinued) {
-      const age = formatDuration(Math.max(0, Date.parse(status.at) - plan.run))
+      const age = formatElapsed(Math.max(0, Date.parse(status.at) - plan.run))
       printMessage(terminal, `continuing the procedure that began ${age} ago; to start from the beginning, add --again`)
     }
     const affected = findMembers(status, plan.object).filter(({ peer }) => peer === (only ?? peer))

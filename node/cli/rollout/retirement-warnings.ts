@@ -3,7 +3,7 @@
  * there is no sign that the version is in use.
  */
 import type { ReportedListener } from '../../../src/overlay/protocol/annex.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../src/schedule/duration.ts'
 import { isGone, nameIn, namesIn } from '../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
 import { findNewestInUse, isRemoved } from '../../peer/status/rollout/upgrade-end.ts'
@@ -69,8 +69,8 @@ export function retirementText(status: Status): string | undefined {
   const lastCall = candidate.evidence?.lastCall ?? null
   const idle =
     lastCall === null
-      ? `no calls to it in the last ${formatDuration(upMs)}`
-      : `last call ${formatDuration(Date.parse(at) - Date.parse(lastCall))} ago`
+      ? `no calls to it in the last ${formatElapsed(upMs)}`
+      : `last call ${formatElapsed(Date.parse(at) - Date.parse(lastCall))} ago`
   return `version ${version} may be retired: ${unused}; ${idle}`
 }
 

@@ -1,5 +1,11 @@
 import assert from 'node:assert/strict'
-import { exactDuration, formatDuration, parseDuration, parseTime } from '../../../src/schedule/duration.ts'
+import {
+  exactDuration,
+  formatDuration,
+  formatElapsed,
+  parseDuration,
+  parseTime
+} from '../../../src/schedule/duration.ts'
 
 describe('durations and times', () => {
   it('parses one or several units under their usual names', () => {
@@ -16,6 +22,11 @@ describe('durations and times', () => {
     for (const text of ['', '10', 'h', '30m1h', '1h1h', '1.5h', '-1s', '1M', '1 fortnight', '1h,30m'])
       assert.equal(parseDuration(text), undefined, text)
     for (const ms of [1, 999, 90_000, 7_200_000]) assert.ok(parseDuration(formatDuration(ms))! >= ms)
+  })
+
+  it('rounds a wait up, and a time that has passed down', () => {
+    assert.deepEqual([formatDuration(185_000), formatElapsed(185_000)], ['4m', '3m'])
+    assert.deepEqual([119_999, 7_199_999, 172_799_999].map(formatElapsed), ['119s', '119m', '47h'])
   })
 
   it('formats a duration exactly', () => {

@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto'
 import type { CrashCause } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { Remedy } from '../../../../src/remedy.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import { isDerived, PROBLEM_KINDS, rowOf } from '../../status/problems/kinds.ts'
 import { type DescribedProblem, SEVERITIES, type Severity } from '../../status/problems/problem.ts'
 import { remedyForReport } from '../../status/problems/wording.ts'
@@ -179,7 +179,7 @@ export class EventTracker {
     const how = isOutOfSight ? 'no longer watched' : 'resolved'
     const ended = {
       ...toEvent(open, 'ended', since),
-      text: `${how} after ${formatDuration(lastedMs)}: ${open.summary}`,
+      text: `${how} after ${formatElapsed(lastedMs)}: ${open.summary}`,
       lastedMs
     }
     recorded.push(ended)

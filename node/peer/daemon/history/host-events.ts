@@ -5,7 +5,7 @@ import {
   type ReportedTask,
   type ReportedTurn
 } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import type { FleetEvent } from '../../status/report/history.ts'
 import { nameOf } from '../../status/report/peer-status.ts'
 import type { PeerStatus } from '../../status/report/status.ts'
@@ -49,7 +49,7 @@ function toTaskEvent(task: ReportedTask, host: PeerStatus, at: string): HostEven
   const how =
     outcome === undefined
       ? 'was cut off when its peer died'
-      : `exited with code ${outcome.exitCode} ${outcome.lastedMs === 0 ? 'within a second' : `after ${formatDuration(outcome.lastedMs)}`}`
+      : `exited with code ${outcome.exitCode} ${outcome.lastedMs === 0 ? 'within a second' : `after ${formatElapsed(outcome.lastedMs)}`}`
   return {
     at: new Date(Math.min(endOfTask(task), Date.parse(at))).toISOString(),
     ...{ event: 'task', kind: 'task', object, version, ...outcome },

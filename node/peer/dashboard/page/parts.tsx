@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { describeSteps, formatCommand, formatOption, type Remedy } from '../../../../src/remedy.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import { colourOf } from './colours.ts'
 
 /** Shows a relative time, with the absolute time as a tooltip. */
@@ -11,7 +11,7 @@ export function Ago({ at, now }: { at: number; now: number }) {
   const ms = Math.max(0, now - at)
   return (
     <time dateTime={moment.toISOString()} title={moment.toLocaleString()}>
-      {ms < 5_000 ? 'just now' : `${formatDuration(ms)} ago`}
+      {ms < 5_000 ? 'just now' : `${formatElapsed(ms)} ago`}
     </time>
   )
 }

@@ -2,7 +2,7 @@
 
 import { hasBegun } from '../../../../src/overlay/protocol/turn.ts'
 import { advise, option, step, upstart } from '../../../../src/remedy.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import { describeUnreadyGroup, findStoppedMember, findUnreadyGroups } from '../health/unready-groups.ts'
 import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../remedies/peer-remedies.ts'
 import {
@@ -197,7 +197,7 @@ export const TURN_KINDS = {
           ...(turn!.reason === undefined ? {} : { detail: turn!.reason })
         })),
     text: ({ subject, facts, since }, { status }) =>
-      `the ${facts.purpose} on ${nameIn(status, subject.peer!)} has not ended after ${formatDuration(Math.max(0, Date.parse(status.at) - Date.parse(since)))}, and no other member of its group can stop until it does`,
+      `the ${facts.purpose} on ${nameIn(status, subject.peer!)} has not ended after ${formatElapsed(Math.max(0, Date.parse(status.at) - Date.parse(since)))}, and no other member of its group can stop until it does`,
     remedy: ({ subject, facts }, { status }) => {
       const peer = subject.peer!
       if (facts.isUnreachable) return [...advise('repair', 'start the host'), removePeer(status, peer)]

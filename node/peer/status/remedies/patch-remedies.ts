@@ -2,7 +2,7 @@
 import { formatCount } from '../../../../src/format.ts'
 import { type PatchSettings, SUSPECTED_MS } from '../../../../src/overlay/protocol/annex-reports.ts'
 import { option, type RemedyCommand, type RemedyOption, step } from '../../../../src/remedy.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import type { PeerStatus, Status } from '../report/status.ts'
 import { findPatchSettings, patchCommand } from './peer-remedies.ts'
 
@@ -26,7 +26,7 @@ export function suspectPatch(
   const { at, installed, packages } = untried
   const ageMs = Date.parse(status.at) - 1000 * at
   if (ageMs > SUSPECTED_MS) return undefined
-  const age = formatDuration(Math.max(1000, ageMs))
+  const age = formatElapsed(Math.max(1000, ageMs))
   const others = installed > packages.length ? ` and ${formatCount(installed - packages.length, 'other package')}` : ''
   const command = patchHost(host, findRepairSettings(status, host))
   return {

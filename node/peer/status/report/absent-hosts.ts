@@ -4,7 +4,7 @@
  */
 
 import { formatCount } from '../../../../src/format.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatElapsed } from '../../../../src/schedule/duration.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 
@@ -48,7 +48,7 @@ export function goesOnWithoutOffline(log: readonly LoggedUpgrade[], upgrade: Log
 
 /** @param now Unix time in milliseconds */
 export const describeLastSeen = (lastSeenAt: string, now: number): string =>
-  `last seen ${formatDuration(Math.max(1000, now - Date.parse(lastSeenAt)))} ago`
+  `last seen ${formatElapsed(Math.max(1000, now - Date.parse(lastSeenAt)))} ago`
 
 /** Counts the absent hosts for the headline, with one clause for those that are a problem and one for those that are not. */
 export function describeAbsences({ peers }: Pick<Status, 'peers'>): string[] {

@@ -2,7 +2,7 @@
 
 import { formatPercent, formatSome, shortenAtWord } from '../../../../src/format.ts'
 import type { PatchTimer } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatDuration, formatElapsed } from '../../../../src/schedule/duration.ts'
 import type { FaultCause } from '../../../../src/upgrade/standing/evidence.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import type { HistoryItem } from './history.ts'
@@ -145,7 +145,7 @@ export function describePatches({ peers, at }: Pick<Status, 'peers' | 'at'>): st
     if (patch?.last?.state === 'working') return 'in progress'
     if (patch?.last?.state === 'failed') return 'failed'
     if (patch?.patchedAt === undefined) return patch === undefined ? 'not known' : 'not yet'
-    return `${formatDuration(Math.max(1000, Date.parse(at) - 1000 * patch.patchedAt))} ago`
+    return `${formatElapsed(Math.max(1000, Date.parse(at) - 1000 * patch.patchedAt))} ago`
   }
   const ages = present
     .toSorted((a, b) => (a.patch?.patchedAt ?? 0) - (b.patch?.patchedAt ?? 0))

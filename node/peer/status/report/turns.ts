@@ -3,7 +3,7 @@
 import { formatSome } from '../../../../src/format.ts'
 import { explainsAbsence, isTurnOverdue, LONGEST_TURN_MS, type Turn } from '../../../../src/overlay/protocol/turn.ts'
 import { advise, formatOption, formatRemedy } from '../../../../src/remedy.ts'
-import { formatDuration, formatTime } from '../../../../src/schedule/duration.ts'
+import { formatElapsed, formatTime } from '../../../../src/schedule/duration.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import { oneLine } from '../../../base/os/text-layout.ts'
 import { findPatchSettings, patchCommand, removePeer } from '../remedies/peer-remedies.ts'
@@ -45,7 +45,7 @@ export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'ro
     if (turn === undefined || isGone(peer)) return []
     const { purpose, note, basis, reason } = turn
     const permit = basis === 'permit' ? `, and holds the permit of group ${group}` : ''
-    const since = `since ${formatTime(Math.min(turn.since * 1000, Date.parse(at)))} (${formatDuration(ageOf(turn, at))})`
+    const since = `since ${formatTime(Math.min(turn.since * 1000, Date.parse(at)))} (${formatElapsed(ageOf(turn, at))})`
     const doing = `${nameOf(peer)} ${describeTurn(turn, peer)}${permit} ${since}`
     const line = `${purpose}${note === undefined ? '' : ` (${note})`}: ${doing}${reason === undefined ? '' : `; ${reason}`}`
     if (!missed || basis !== 'permit') return [line]

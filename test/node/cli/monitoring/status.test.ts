@@ -325,7 +325,7 @@ describe('status and explain', () => {
       await said({ lastCall: '2030-01-01T10:00:00.000Z' }),
       /still called by programs outside .* 2030-01-01 10:00Z/
     )
-    assert.match(await said({ lastCall: '2029-12-20T10:00:00.000Z' }), /may be retired: .*last call 13d ago/)
+    assert.match(await said({ lastCall: '2029-12-20T10:00:00.000Z' }), /may be retired: .*last call 12d ago/)
     assert.match(await said({}), /version 1 may be retired: .*; no call/)
   })
 
