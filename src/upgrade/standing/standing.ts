@@ -25,7 +25,8 @@ export function judgeVersion(service: ServiceEvidence, one: VersionEvidence): Ju
   if (isWithdrawn(service, one)) return { standing: 'withdrawn' }
   const fault = one.reportedFault ?? findFault(one)
   if (fault !== undefined) return { standing: 'faulty', fault }
-  return { standing: one.isCleared ? 'good' : 'on trial' }
+  // A first release is cleared before any host has started it, which lets hosts install it but shows nothing about its code.
+  return { standing: one.isCleared && one.mayBeServed ? 'good' : 'on trial' }
 }
 
 // ---- faulty

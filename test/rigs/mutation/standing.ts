@@ -10,6 +10,11 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     "if (one.isAborted && !one.isCleared) return { cause: 'aborted'"
   ],
   [
+    'a first release is good before a host has served it',
+    "one.isCleared && one.mayBeServed ? 'good'",
+    "one.isCleared ? 'good'"
+  ],
+  [
     'an unreachable host proves that a version works',
     'serving.some(({ isReachable }) => isReachable)',
     'serving.length > 0'

@@ -44,7 +44,7 @@ function precedesFirstStart({ log, peers }: Known, { version, classes, wasServed
 export function awaitsFirstStart({ log, peers }: Known, object: string): boolean {
   const hosts = peers.flatMap(({ objects }) => objects[object] ?? [])
   if (hosts.length === 0 || hosts.some(({ version }) => version > 0)) return false
-  // A first release is good before it has served, and then has only a standing.
+  // A first release that has not served has only a standing.
   const remembered = log.filter(
     (one) => (one.release ?? one.standing) !== undefined && one.classes[0]!.object === object
   )

@@ -68,6 +68,7 @@ function expectStanding(world: World, one: Version): string {
   if (one.aborted) return 'faulty'
   const reports = listReports(world, one)
   if (!one.served && (reports.length > 0 || ['failed', 'stuck', 'overtaken'].includes(one.run))) return 'faulty'
+  if (!one.served && one.cleared) return 'on trial'
   if (!one.cleared) return reports.length > 0 || one.left !== null ? 'faulty' : 'on trial'
   const healthy = listOnline(world).filter((host) => host.held === one.number && !reportOf(host, one.number))
   const isUpWithErrors = listOnline(world).some((host) => reportOf(host, one.number)?.symptom === 'requests')

@@ -88,6 +88,12 @@ function failOnLateHost(...later: Action[]): Shop {
 }
 
 describe('the standing in the commands', () => {
+  it('L52: a first release is on trial until a host has served it', () => {
+    const shop = new Shop().at(6000)
+    assert.deepEqual([shop.versions, statusOf(shop).log[0]!.standing], [[0, 0, 0], 'on trial'])
+    assert.deepEqual([shop.at(RELEASED).versions, statusOf(shop).log[0]!.standing], [[1, 1, 1], 'good'])
+  })
+
   it('U34: a release stays good if one late host fails to install it, also by the records alone', async () => {
     const shop = failOnLateHost()
     await assertStaysGood(shop)
