@@ -7,12 +7,18 @@ import { pipeline } from 'node:stream/promises'
 import { type Extract, extract as tarExtract } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
 import { isRoot } from '../../../src/trust/root.ts'
-import { parseEntry } from '../../../src/trust/signed-metadata.ts'
+import { documentKind, parseEntry } from '../../../src/trust/signed-metadata.ts'
 import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import type { PendingSubmissions } from './pending-submissions.ts'
 
 const ENTRY_NAME = 'entry.json'
+const OTHER_WAYS = {
+  entry: 'send the upgrade file, which also has the bundle',
+  ticket: 'give it to its holder',
+  acceptance: 'send it with "upstart inject"',
+  directive: 'send it with "upstart inject", which checks its effect first'
+}
 
 export interface InjectingPeer {
   readonly injection: PendingSubmissions
@@ -33,7 +39,10 @@ export async function injectFile(peer: InjectingPeer, chunks: AsyncIterator<Uint
   // Statements and roots are JSON.
   if (first.value[0] !== '{'.charCodeAt(0)) throw refuseDamaged()
   const bytes = await readAll(all, MAX_ENTRY_BYTES)
-  return isRoot(bytes) ? await peer.injectRoot(bytes) : await peer.injection.statement(bytes)
+  if (isRoot(bytes)) return await peer.injectRoot(bytes)
+  const kind = documentKind(bytes)
+  if (kind === 'statement') return await peer.injection.statement(bytes)
+  throw new Refusal('Usage', `this file is a signed ${kind}, which cannot be injected here`, { fix: OTHER_WAYS[kind] })
 }
 
 async function injectUpgrade({ injection }: InjectingPeer, file: AsyncIterable<Uint8Array>): Promise<string> {

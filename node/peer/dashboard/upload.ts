@@ -19,7 +19,7 @@ export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
   let isBusy = false
   return async (request) => {
     const length = Number(request.headers['content-length'])
-    if (!Number.isSafeInteger(length) || length < 1)
+    if (!Number.isSafeInteger(length))
       throw new HttpError({
         status: 411,
         title: 'Malformed',

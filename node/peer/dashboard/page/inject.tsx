@@ -1,5 +1,6 @@
 /** Uploads a signed file that the user selects or drops on the dashboard. The peer verifies the signatures, so no login is needed. */
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { sentence } from './parts.tsx'
 
 type Upload = { name: string; share: number } | { name: string; accepted: string } | { name: string; refused: string }
 
@@ -71,9 +72,11 @@ function send(file: File, report: (upload: Upload) => void): void {
   request.onerror = () =>
     report({ name, refused: 'The peer did not respond. Check that it is running, and try again.' })
   request.onload = () => {
-    const answer = JSON.parse(request.responseText) as { accepted: string } | { title: string; detail: string }
-    report({ name, ...('accepted' in answer ? answer : { refused: `${answer.title}: ${answer.detail}` }) })
+    // A proxy in front of the peer may respond with something other than JSON.
+    const { accepted, detail = `the response has the status ${request.status}` } = request.response ?? {}
+    report(accepted === undefined ? { name, refused: `${sentence(detail)}.` } : { name, accepted })
   }
+  request.responseType = 'json'
   request.open('POST', '/api/inject')
   request.setRequestHeader('content-type', 'application/octet-stream')
   report({ name, share: 0 })
