@@ -10,7 +10,7 @@ import { shortened } from '../../../../src/waiting-times.ts'
 import { findRebootNeed } from '../../../base/os/reboot-need.ts'
 import type { ServerHost } from '../../processes/server-host.ts'
 import type { OwnProblem } from '../../status/problems/kinds.ts'
-import { findMissingListeners } from '../../status/problems/missing-listeners.ts'
+import { awaitsListener, findMissingListeners } from '../../status/problems/missing-listeners.ts'
 import { accessPathOf } from '../../status/report/access-paths.ts'
 import { findBackupProblem, readBackupRecord } from '../../status/report-files/backup-record.ts'
 import { describeRestore, noteRestore, readRestore } from '../../store/data-directory.ts'
@@ -173,7 +173,7 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
     const configured = [...listeners.configured.proxy, ...listeners.configured.gateway]
     const installed = [...core.objects].flatMap(([name, { state }]) => {
       const { version = 0, className = name } = core.log.schema.at(name, state.current?.version ?? 0) ?? {}
-      return version === 0
+      return version === 0 || awaitsListener(core.history.upgrades, name, now())
         ? []
         : [[name, { className, version, entrance: accessPathOf(core, name, version, configured) }] as const]
     })

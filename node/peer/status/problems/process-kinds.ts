@@ -1,12 +1,41 @@
-/** The kinds of problems in how the processes of an application run (SPEC Y39, Y45). */
+/** The kinds of problems in how the processes of a service run (SPEC W14, Y39, Y45). */
 import { formatSome } from '../../../../src/format.ts'
 import { ITS_HOST, option, step, upstart } from '../../../../src/remedy.ts'
 import { EARLY_EXIT_FIX, listEarlyExits } from '../applications/early-exits.ts'
+import { listTrialCrashes } from '../health/trial-crashes.ts'
 import { seeOutput } from '../remedies/peer-remedies.ts'
-import { nameIn } from '../report/peer-status.ts'
+import { IF_FAULTY } from '../remedies/remedies.ts'
+import { leaveVersion } from '../remedies/version-remedies.ts'
+import { standingOf } from '../report/logged-standing.ts'
+import { nameIn, namesIn } from '../report/peer-status.ts'
 import { derivedKind, reportedKind } from './kind-definition.ts'
 
 export const PROCESS_KINDS = {
+  crashed: derivedKind({
+    title: 'the version has crashed during its roll-out',
+    concern: 'alarm',
+    find: ({ status }) =>
+      listTrialCrashes(status).map(({ reason, ...subject }) => ({
+        subject,
+        severity: 'poor',
+        facts: {},
+        ...(reason !== undefined && { detail: reason })
+      })),
+    groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
+    text: ({ subject }, { status, peers }) =>
+      `${subject.object} ${subject.version} has crashed on ${namesIn(status, peers)} during its roll-out, and has been restarted`,
+    remedy: ({ subject }, { status }) => [
+      seeOutput(status, subject.object!, subject.peer),
+      // A single crash is no reason to abort a good version.
+      ...(standingOf(status, subject.version!) === 'good' ? [] : leaveVersion(status, subject.version!, IF_FAULTY))
+    ],
+    example: {
+      subject: { peer: 'PEER', object: 'Cart', version: 2 },
+      severity: 'poor',
+      facts: {},
+      detail: 'no such table'
+    }
+  }),
   'worker-exits': derivedKind({
     title: 'a worker keeps exiting right after its start',
     concern: 'setting',

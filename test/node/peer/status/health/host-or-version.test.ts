@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { describeObject, reportFindings } from '../../../../../node/cli/doctor/object-checks.ts'
 import { findUnobserved } from '../../../../../node/peer/status/health/unobserved.ts'
 import { withFaultFixes } from '../../../../../node/peer/status/problems/assessment.ts'
+import { awaitsListener } from '../../../../../node/peer/status/problems/missing-listeners.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
+import type { UpgradeNote } from '../../../../../src/overlay/gossip/peer-history.ts'
 import type { Fault } from '../../../../../src/overlay/protocol/annex.ts'
 import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
@@ -209,6 +211,48 @@ describe('a problem of one host, or of the version', () => {
     assert.match(fixes(), /upstart host set proxy\+=IntSet@2=0\.0\.0\.0:8080.*on the host of \S+, add IntSet@2=/s)
     status.log.find(({ version }) => version === 2)!.fromServiceFile = true
     assert.match(fixes(), /proxy\+=IntSet=0\.0\.0\.0:8080.*on the host of \S+, add IntSet=HOST:PORT/s)
+  })
+
+  it('a listener is awaited for a minute after the first installation, and not after a later one', () => {
+    const note = { object: 'IntSet', from: 0, endedAt: 1_000_000 } as UpgradeNote
+    const isAwaited = (one: UpgradeNote, afterMs: number) => awaitsListener([one], 'IntSet', note.endedAt + afterMs)
+    assert.deepEqual([isAwaited(note, 1000), isAwaited(note, 61_000)], [true, false])
+    assert.deepEqual(
+      [isAwaited({ ...note, from: 1 }, 1000), isAwaited({ ...note, object: 'Other' }, 1000)],
+      [false, false]
+    )
+  })
+
+  describe('W14: between two crashes', () => {
+    const kinds = (): string[] => assessed(status).fleetProblems.map(({ kind }) => kind)
+    beforeEach(() => {
+      status.log[1]!.standing = 'on trial'
+      second.health = { IntSet: { version: 2, restarts: 1, reason: 'no such table' } }
+    })
+
+    it('the status keeps the crash of a version on trial, and does not stop the roll-out for it', () => {
+      const { headline, forecast } = assessed(status)
+      assert.match(headline!.text, /^IntSet 2 has crashed on \S+ during its roll-out, and has been restarted/)
+      assert.equal(headline!.cause, 'no such table')
+      assert.notEqual(forecast!.state, 'needs-operator')
+      change(second, { crashes: 2 })
+      assert.deepEqual(kinds(), ['unhealthy'])
+    })
+
+    it('the warning ends once the version is good and on all reachable hosts', () => {
+      status.log[1]!.standing = 'good'
+      assert.deepEqual(kinds(), [])
+      change(third, { version: 1 })
+      assert.deepEqual(kinds(), ['crashed'])
+      assert.doesNotMatch(fixes(), OF_FLEET)
+    })
+
+    it('a kill by another program, or a crash of an earlier version, is no such warning', () => {
+      for (const other of [{ cause: 'killed' as const }, { version: 1 }]) {
+        second.health = { IntSet: { version: 2, restarts: 1, ...other } }
+        assert.deepEqual(kinds(), [])
+      }
+    })
   })
 
   it('doctor reports an object that does not serve', () => {
