@@ -1,12 +1,13 @@
 /** The top of the dashboard: a one-sentence summary, a version bar for each object, and everything that needs an operator's attention. */
 
 import { meaningOf } from '../../../../src/overlay/protocol/alarms.ts'
-import { formatDuration } from '../../../../src/schedule/duration.ts'
+import { formatDuration, formatElapsed } from '../../../../src/schedule/duration.ts'
 import { describePauseEnd, describePauseScope } from '../../../../src/statements/describe.ts'
 import { describeOutage, describeSparedHosts } from '../../status/health/client-experience.ts'
 import { findUnlisted, verdictOf } from '../../status/health/headline.ts'
 import { remedyForPause } from '../../status/remedies/remedies.ts'
 import { isOffAsAllowed } from '../../status/report/absent-hosts.ts'
+import { nameOf } from '../../status/report/peer-status.ts'
 import {
   byUrgency,
   describePatches,
@@ -65,6 +66,40 @@ export function Headline({ status }: { status: Status }) {
           {tally.by === 'sample' && ` · counts cover only the ${peers(tally.known)} known here`}
         </p>
       )}
+    </section>
+  )
+}
+
+export const describeSilence = (status: Status | null, ageMs: number): string =>
+  status === null
+    ? 'No data from the peer'
+    : `No contact with ${status.name ?? nameOf(status)} for ${formatElapsed(Math.max(1000, ageMs))}`
+
+/** Takes the place of the headline, because the last verdict says nothing about the present. */
+export function Silence({ status, ageMs, needsToken }: { status: Status | null; ageMs: number; needsToken: boolean }) {
+  return (
+    <section class="headline silence" aria-labelledby="verdict">
+      <h1 id="verdict" class="wrong">
+        {describeSilence(status, ageMs)}
+      </h1>
+      <p class="detail">
+        The state of the fleet is unknown.
+        {status !== null && ` Everything below may be out of date. The last report was: ${titleOf(status)}.`}
+      </p>
+      <div class="card remedy troubles">
+        <h2>To fix</h2>
+        {needsToken ? (
+          <p class="fix" role="alert">
+            This fleet is private, and this address has no valid token. Open the address that{' '}
+            <code>upstart status --verbose</code> prints when it asks this peer.
+          </p>
+        ) : (
+          <p class="fix">
+            Check the peer and your connection to it with <code>upstart status</code>, or open the dashboard of another
+            peer. This page reconnects by itself.
+          </p>
+        )}
+      </div>
     </section>
   )
 }
@@ -225,6 +260,7 @@ function ConcernList({
   )
 }
 
+/** An alarm is about the past, so it gives no advice. While its cause lasts, a concern above has the fix. */
 export function Alarms({ alarms, now }: { alarms: readonly Alarm[]; now: number }) {
   const newest = [...alarms].reverse()
   if (newest.length === 0) return null
@@ -238,7 +274,7 @@ export function Alarms({ alarms, now }: { alarms: readonly Alarm[]; now: number 
         {newest.slice(0, 20).map(({ at, name, text }, index) => (
           <li key={`${at}${index}`}>
             <Ago at={Date.parse(at)} now={now} /> <b>{name}</b> {text}
-            <span class="quiet"> {meaningOf(name)?.fix.replaceAll('`', '')}</span>
+            <p class="quiet">{meaningOf(name)?.meaning.replaceAll('`', '')}</p>
           </li>
         ))}
       </ul>

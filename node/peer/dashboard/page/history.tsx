@@ -66,7 +66,7 @@ function itemText(item: Exclude<Item, FleetEvent>, versions: ReadonlyMap<string,
         </>
       )
     case 'statement':
-      return `${describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
+      return `${sentence(describeStatement(item.statement, (hash) => versions.get(hash), item.finishes))}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
     case 'acceptance':
       return `Findings of version ${versions.get(item.entry) ?? shortHash(item.entry)} are accepted: ${item.ids.join(', ')}`
     case 'directive':

@@ -1,8 +1,11 @@
 /** Shows how each method is served during the newest upgrade, both on peers that have upgraded and on peers that have not. */
 import { useEffect, useState } from 'preact/hooks'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
+import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
 import { FORM_METHODS } from '../../../../src/versions/form-methods.ts'
+import { findLogged } from '../../status/report/logged-versions.ts'
 import type { Status } from '../../status/report/status.ts'
+import { readServiceEvidence } from '../../status/report/status-evidence.ts'
 import type { ClassMatrix } from '../matrix-endpoint.ts'
 import { FoldedCard, Version } from './parts.tsx'
 
@@ -18,12 +21,21 @@ const CELLS: Record<Cell, [kind: string, words: string]> = {
   missing: ['failed', 'missing']
 }
 
-export function Matrix({ head, log, calls }: Pick<Status, 'head' | 'log' | 'calls'>) {
+/** Whether hosts have run the older version, and have run the newer one or still may. Hosts skip the releases that have failed. */
+function isTaken(status: Status, { object, from, to }: ClassMatrix): boolean {
+  const service = readServiceEvidence(status, object)
+  const hasRun = (version: number): boolean => findVersion(service, version)?.mayBeServed === true
+  return hasRun(from) && (hasRun(to) || findLogged(status, to)?.standing === 'on trial')
+}
+
+export function Matrix({ status }: { status: Status }) {
+  const { head, log, calls } = status
   const [matrices, setMatrices] = useState<ClassMatrix[]>([])
   const [failure, setFailure] = useState('')
   useEffect(() => {
     fetch(`/api/matrix${location.search}`)
-      .then(async (answer) => setMatrices((await answer.json()) as ClassMatrix[]))
+      .then((answer) => (answer.ok ? answer.json() : Promise.reject(new Error(`status ${answer.status}`))))
+      .then(setMatrices)
       .then(() => setFailure(''))
       .catch((error: Error) => setFailure(error.message))
   }, [head.hash])
@@ -33,7 +45,9 @@ export function Matrix({ head, log, calls }: Pick<Status, 'head' | 'log' | 'call
       .reduce((sum, one) => sum + (one.outcome === 'Disallowed' ? one.count : 0), 0)
   // A removal does not change the upgrade log, so the peer still describes the methods of a removed service.
   const classes = log.at(-1)?.classes ?? []
-  const shown = matrices.filter(({ object }) => !classes.some((one) => one.object === object && one.removed))
+  const shown = matrices
+    .filter(({ object }) => !classes.some((one) => one.object === object && one.removed))
+    .filter((one) => isTaken(status, one))
   if (shown.length === 0 && matrices.length > 0) return null
   return (
     <FoldedCard title="Methods during this upgrade" note="for callers of either version">

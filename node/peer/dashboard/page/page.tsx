@@ -1,17 +1,26 @@
 /**
- * The dashboard's entry point: its layout and its live connection to the peer (SPEC W). Every view must work with a keyboard, in
+ * The dashboard's entry point: its layout (SPEC W). Every view must work with a keyboard, in
  * both themes and at a width of 360 pixels. Whatever a chart or the map shows must also be available as text.
  */
 
 import { render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import type { History } from '../../status/report/history.ts'
 import { nameOf } from '../../status/report/peer-status.ts'
 import { byUrgency, withStandings } from '../../status/report/service-summary.ts'
 import type { Status } from '../../status/report/status.ts'
-import { countsOf, type Sample } from '../../status/rollout/rollout-timeline.ts'
 import { Calls } from './calls.tsx'
-import { Alarms, Headline, OtherConcerns, Patches, Pauses, titleOf, Unobserved } from './headline.tsx'
+import { isStale, type Live, useLive } from './connection.ts'
+import {
+  Alarms,
+  describeSilence,
+  Headline,
+  OtherConcerns,
+  Patches,
+  Pauses,
+  Silence,
+  titleOf,
+  Unobserved
+} from './headline.tsx'
 import { HistoryList } from './history.tsx'
 import { Inject } from './inject.tsx'
 import { FleetMap } from './map.tsx'
@@ -24,16 +33,20 @@ import { Versions } from './versions.tsx'
 
 function Page() {
   const live = useLive()
-  const { status, isConnected, needsToken } = live
+  const { status, needsToken, heardAt } = live
+  const now = useNow()
+  const isSilent = isStale(live, now)
+  const ageMs = now - heardAt
+  const title = isSilent ? describeSilence(status, ageMs) : status && titleOf(status)
   useEffect(() => {
-    document.title = status === null ? 'upstart-peer' : `${titleOf(status)} · upstart-peer`
-  })
+    document.title = title === null ? 'upstart-peer' : `${title} · upstart-peer`
+  }, [title])
   return (
     <>
       <a class="skip" href="#peers">
         Skip to the peers
       </a>
-      <header class="top">
+      <header class={isSilent ? 'top lost' : 'top'}>
         <img src="icon.svg" alt="" width="28" height="28" />
         {status !== null && (
           <p>
@@ -44,26 +57,29 @@ function Page() {
             </span>
           </p>
         )}
-        <p class={`live ${isConnected ? 'calm' : 'wrong'}`} role="status">
-          {isConnected ? 'live' : status === null ? 'connecting …' : 'not connected; showing the last known status'}
+        <p class={`live ${isSilent ? 'wrong' : 'calm'}`} role="status">
+          {isSilent ? 'not connected' : status === null ? 'connecting …' : 'live'}
         </p>
         <Inject />
       </header>
-      <main>
-        {needsToken && (
-          <p role="alert">
-            This fleet is private, and this address has no valid token. Open the address that{' '}
-            <code>upstart status --verbose</code> prints when it asks this peer.
-          </p>
-        )}
-        {status !== null && <Fleet live={live} status={status} />}
+      <main class={isSilent ? 'stale' : undefined}>
+        {isSilent && <Silence status={status} ageMs={ageMs} needsToken={needsToken} />}
+        {status !== null && <Fleet live={live} status={status} now={now + live.offsetMs} isSilent={isSilent} />}
       </main>
     </>
   )
 }
 
-function Fleet({ live: { history, samples }, status }: { live: Live; status: Status }) {
-  const now = useNow(status)
+interface FleetProps {
+  live: Live
+  status: Status
+  /** The time on the peer's clock. */
+  now: number
+  isSilent: boolean
+}
+
+function Fleet({ live: { history, samples, heardAt, offsetMs }, status, now, isSilent }: FleetProps) {
+  const knownUntil = isSilent ? heardAt + offsetMs : now
   const [chosen, choose] = useState('')
   const rows = buildPeerRows(status)
   const { tally, neighbours, calls, answered, head, alarms, pauses, concerns } = status
@@ -73,7 +89,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
   const heard = history?.items.findLast((one) => one.kind === 'entry')?.at ?? null
   return (
     <>
-      <Headline status={status} />
+      {!isSilent && <Headline status={status} />}
       <OtherConcerns concerns={concerns} />
       <Unobserved status={status} />
       <Pauses pauses={pauses} log={status.log} />
@@ -90,13 +106,18 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
         </label>
       )}
       <Steps status={status} object={object} now={now} />
-      <Peers rows={rows} now={now} several={objects.length > 1} />
+      <Peers status={status} rows={rows} now={now} several={objects.length > 1} />
       <div class="pair">
         <Versions status={status} object={object} />
         <HistoryList history={history && { ...history, items: withStandings(history.items, status) }} now={now} />
       </div>
       <div class="pair">
-        <OverTime samples={samples} object={object} now={now} since={heard === null ? null : Date.parse(heard)} />
+        <OverTime
+          samples={samples}
+          object={object}
+          now={knownUntil}
+          since={heard === null ? null : Date.parse(heard)}
+        />
         <FleetMap
           rows={rows.filter((row) => row.object === object || row.object === '')}
           neighbours={neighbours}
@@ -104,7 +125,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
         />
       </div>
       <Calls calls={calls} answered={answered} />
-      {head.version > 1 && <Matrix head={head} log={status.log} calls={calls} />}
+      {head.version > 1 && <Matrix status={status} />}
       <Patches status={status} />
       <Alarms alarms={alarms} now={now} />
     </>
@@ -113,89 +134,14 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
 
 const TICK_MS = 1_000
 
-/** Returns the current time on the peer's clock, which may differ from the browser's clock. */
-function useNow({ at }: Status): number {
-  const reported = Date.parse(at)
-  const [ahead, setAhead] = useState(0)
+/** Returns the time on the browser's clock, and renders the page again every second. */
+function useNow(): number {
+  const [, tick] = useState(0)
   useEffect(() => {
-    const begun = performance.now()
-    setAhead(0)
-    const ticking = setInterval(() => setAhead(performance.now() - begun), TICK_MS)
+    const ticking = setInterval(() => tick((count) => count + 1), TICK_MS)
     return () => clearInterval(ticking)
-  }, [reported])
-  return reported + ahead
-}
-
-interface Live {
-  status: Status | null
-  history: History | null
-  samples: readonly Sample[]
-  isConnected: boolean
-  needsToken: boolean
-}
-
-const NOTHING: Live = { status: null, history: null, samples: [], isConnected: false, needsToken: false }
-/** The query has the token, if there is one. */
-const EVENTS = `/api/events/abridged${location.search}`
-const RECONNECT_MS = 3_000
-const MAX_SAMPLES = 2_000
-
-/** Unicode bidirectional control characters. A string from another peer could use them to reorder the surrounding text. */
-const DIRECTING = /[\u202a-\u202e\u2066-\u2069]/g
-const parse = (text: string): unknown =>
-  JSON.parse(text, (_, value) => (typeof value === 'string' ? value.replace(DIRECTING, '\ufffd') : value))
-
-/** Subscribes to the peer's events while the browser tab is visible. */
-function useLive(): Live {
-  const [live, setLive] = useState<Live>(NOTHING)
-  useEffect(() => {
-    let events: EventSource | undefined
-    let timer: ReturnType<typeof setTimeout> | undefined
-    const change = (part: Partial<Live>) => setLive((known) => ({ ...known, ...part }))
-    const close = () => {
-      clearTimeout(timer)
-      events?.close()
-      events = undefined
-    }
-    const open = () => {
-      close()
-      events = new EventSource(EVENTS)
-      const on = (name: string, receive: (value: never) => void) =>
-        events?.addEventListener(name, (event) => receive(parse((event as MessageEvent<string>).data) as never))
-      events.onopen = () => change({ needsToken: false })
-      on('course', (samples: Sample[]) => change({ samples }))
-      on('history', (history: History) => change({ history }))
-      on('status', (status: Status) =>
-        setLive((known) => ({ ...known, status, samples: withSample(known.samples, status), isConnected: true }))
-      )
-      events.onerror = () => {
-        change({ isConnected: false })
-        // The browser reconnects by itself, unless the peer refused the connection.
-        if (events?.readyState !== EventSource.CLOSED) return
-        timer = setTimeout(open, RECONNECT_MS)
-        // An event source does not tell why it was refused.
-        fetch(EVENTS, { method: 'HEAD' }).then(
-          ({ status }) => change({ needsToken: status === 401 }),
-          () => change({ needsToken: false })
-        )
-      }
-    }
-    const update = () => (document.hidden ? close() : open())
-    document.addEventListener('visibilitychange', update)
-    update()
-    return () => {
-      document.removeEventListener('visibilitychange', update)
-      close()
-    }
   }, [])
-  return live
-}
-
-/** Adds a sample if the counts have changed. */
-function withSample(samples: readonly Sample[], { tally, at }: Status): readonly Sample[] {
-  const objects = countsOf(tally)
-  if (JSON.stringify(samples.at(-1)?.objects) === JSON.stringify(objects)) return samples
-  return [...samples.slice(-MAX_SAMPLES), { at: Date.parse(at), objects }]
+  return Date.now()
 }
 
 render(<Page />, document.body)

@@ -1,6 +1,8 @@
 /** The table of peers, with the reasons why they wait. Peers with problems come first. */
 import { useState } from 'preact/hooks'
+import { listClientAddresses } from '../../status/report/client-addresses.ts'
 import { describeWorker, listWorkers, nameOf } from '../../status/report/peer-status.ts'
+import type { Status } from '../../status/report/status.ts'
 import { figureOf } from '../../status/rollout/rollout-activity.ts'
 import { Ago, Card, Fix, Version } from './parts.tsx'
 import { type Row, shortHash } from './status-summary.ts'
@@ -9,11 +11,16 @@ const PAGE = 50
 /** A table with at most this many rows needs no search box. */
 const FEW = 8
 
-export function Peers({ rows, now, several }: { rows: readonly Row[]; now: number; several: boolean }) {
+interface TableProps {
+  status: Status
+  now: number
+  several: boolean
+}
+
+export function Peers({ status, rows, now, several }: TableProps & { rows: readonly Row[] }) {
   const [query, setQuery] = useState('')
   const [most, setMost] = useState(PAGE)
-  const found =
-    query === '' || rows.length <= FEW ? rows : rows.filter((row) => textOf(row).includes(query.toLowerCase()))
+  const found = rows.length <= FEW ? rows : rows.filter((row) => matches(row, query))
   const shown = found.slice(0, most)
   return (
     <Card id="peers" title="Peers">
@@ -36,7 +43,7 @@ export function Peers({ rows, now, several }: { rows: readonly Row[]; now: numbe
           </tr>
         </thead>
         {shown.map((row) => (
-          <PeerRow key={row.key} row={row} now={now} several={several} />
+          <PeerRow key={row.key} status={status} row={row} now={now} several={several} />
         ))}
       </table>
       {found.length === 0 && <p class="quiet">No peer matches.</p>}
@@ -49,21 +56,17 @@ export function Peers({ rows, now, several }: { rows: readonly Row[]; now: numbe
   )
 }
 
-const textOf = ({ peer, object, phase, activity, reason }: Row): string =>
-  [
-    peer.peer,
-    peer.name,
-    peer.group,
-    object,
-    phase,
-    activity.text,
-    reason,
-    ...Object.entries(peer.labels).map((one) => one.join('='))
-  ]
+/** Whether a row has every word of a query. A keyboard has no ellipsis, so three dots stand for the one in a peer's name. */
+function matches({ peer, object, phase, activity, reason }: Row, query: string): boolean {
+  const labels = Object.entries(peer.labels).map((one) => one.join('='))
+  const text = [nameOf(peer), peer.peer, peer.group, object, phase, activity.text, reason, ...labels]
     .join(' ')
     .toLowerCase()
+  const words = query.toLowerCase().replaceAll('...', '…').split(/\s+/)
+  return words.every((word) => text.includes(word))
+}
 
-function PeerRow({ row, now, several }: { row: Row; now: number; several: boolean }) {
+function PeerRow({ status, row, now, several }: TableProps & { row: Row }) {
   const [isOpen, open] = useState(false)
   const { peer, object, version, target, standing, activity, sinceMs } = row
   // The last rate of an unreachable peer says nothing about the present.
@@ -79,7 +82,7 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
           {peer.self && <span class="self">this peer</span>}
         </th>
         <td data-label="group">{peer.group ?? '–'}</td>
-        {several && <td data-label="object">{object}</td>}
+        {several && <td data-label="service">{object}</td>}
         <td data-label="version">
           <Version version={version} target={target} />
         </td>
@@ -95,12 +98,14 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
         <td data-label="calls">{perSecond === undefined ? '' : `${perSecond.toLocaleString('en')}/s`}</td>
         <td data-label="since">{sinceMs === null ? '' : <Ago at={sinceMs} now={now} />}</td>
       </tr>
-      {isOpen && <Details row={row} columns={several ? 7 : 6} />}
+      {isOpen && <Details status={status} row={row} columns={several ? 7 : 6} />}
     </tbody>
   )
 }
 
-function Details({ row: { peer, served, remedy, phase, reason }, columns }: { row: Row; columns: number }) {
+function Details({ status, row, columns }: { status: Status; row: Row; columns: number }) {
+  const { peer, object, served, remedy, phase, reason } = row
+  const listeners = listClientAddresses(peer, status).filter((one) => one.object === object)
   const labels = Object.entries(peer.labels).map((one) => one.join('='))
   return (
     <tr class="details">
@@ -124,7 +129,17 @@ function Details({ row: { peer, served, remedy, phase, reason }, columns }: { ro
               <dd>{labels.join(', ')}</dd>
             </>
           )}
-          <dt>Addresses</dt>
+          {listeners.length > 0 && (
+            <>
+              <dt>Service address</dt>
+              <dd>
+                {listeners.map(({ address }) => (
+                  <code key={address}>{address}</code>
+                ))}
+              </dd>
+            </>
+          )}
+          <dt>Peer address</dt>
           <dd>
             {peer.addresses.map((address) => (
               <code key={address}>{address}</code>

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
+import { EventEmitter, once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { type IncomingMessage, request, type ServerResponse } from 'node:http'
 import { connect } from 'node:net'
@@ -10,6 +10,7 @@ import type { ObservedPeer } from '../../../../node/peer/dashboard/readiness.ts'
 import { Events } from '../../../../node/peer/dashboard/server-sent-events.ts'
 import { parseStatement } from '../../../../src/trust/signed-metadata.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
+import { EMPTY_CORE } from './stub-peer.ts'
 
 describe('the HTTP API of a peer', function () {
   this.timeout(120_000)
@@ -104,6 +105,17 @@ describe('the HTTP API of a peer', function () {
     assert.equal((await inject(file)).status, 200)
   })
 
+  it('W5: an empty or unrelated file is refused in plain words', async () => {
+    for (const [text, expected] of [
+      ['', /^the file is empty; send a signed/],
+      ['{"name":"shop"}', /^this file is not an upgrade entry, a statement or a ticket; create/],
+      ['{"signed":{},"signatures":[]}', /^this file is not an upgrade entry/],
+      ['{"signed":{"x-upstart-ticket":{}}}', /^this file is a signed ticket, .*; give it to its holder$/],
+      ['{"signed":{"x-upstart-directive":{}}}', /^this file is a signed directive, .*"upstart inject"/]
+    ] as const)
+      assert.match((await problemOf(await inject(new TextEncoder().encode(text)))).detail, expected)
+  })
+
   it('W5: uploads are limited in size before they are read, and only one runs at a time', async () => {
     const { port } = new URL(peer.http!)
     const declared = async (length: string) => {
@@ -192,10 +204,33 @@ describe('the HTTP API of a peer', function () {
       objects: { KV?: { versions: object } }
     }[]
     assert.deepEqual(course.at(-1)?.objects.KV?.versions, { 2: 1 })
+    assert.ok(Array.isArray(JSON.parse(/event: history\ndata: (.*)/.exec(heard)![1]!).events))
     heard = ''
     await inject(new Uint8Array(fleet.statement({ what: 'pause', target: null, note: 'heard of at once' } as never)))
     await until('the news', () => /event: history\n[\s\S]*heard of at once[\s\S]*event: status\n/.test(heard))
     asked.destroy()
+  })
+
+  it('a client that was too slow for a change gets it later, even if nothing else changes', async () => {
+    const written: string[] = []
+    const response = Object.assign(new EventEmitter(), {
+      writeHead: () => response,
+      write: (text: string) => written.push(text) > 1,
+      end: () => response
+    })
+    const status = peer.status()
+    let looks = 0
+    const readStatus = () => ({ ...status, leaving: looks++ === 0 ? 'before' : 'after' })
+    const observed = { core: EMPTY_CORE, events: () => [], timeline: { samples: [] }, status: readStatus }
+    const events = new Events(observed as unknown as ObservedPeer, { intervalMs: 1 })
+    try {
+      events.add({ method: 'GET' } as IncomingMessage, response as unknown as ServerResponse)
+      await until('the change has been skipped', () => looks > 2)
+      response.emit('drain')
+      await until('the change arrives', () => written.join().includes('"leaving":"after"'))
+    } finally {
+      events.close()
+    }
   })
 
   it('a client that does not read gets no more events, and is disconnected', async () => {
@@ -212,17 +247,10 @@ describe('the HTTP API of a peer', function () {
       }
     }
     let looks = 0
-    const core = {
-      log: { head: {}, fork: [], entries: () => [], schema: { versions: () => [] } },
-      statements: { all: () => [] },
-      acceptances: [],
-      directives: [],
-      roots: { trust: { root: {}, roots: [] } },
-      history: { upgrades: [] }
-    }
     const events = new Events(
       {
-        core,
+        core: EMPTY_CORE,
+        events: () => [],
         timeline: { samples: [] },
         status: () => {
           looks += 1
