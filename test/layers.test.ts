@@ -52,6 +52,7 @@ const LAYERS = {
     'node/peer/status',
     'node/peer/listeners',
     'node/peer/dashboard',
+    'node/peer/dashboard/page',
     'node/peer/gateway',
     'node/peer/daemon',
     'node/platform/applications/sandbox',
@@ -175,9 +176,7 @@ function withImported(files: readonly string[]): string[] {
 describe('layers', () => {
   for (const [tree, layers] of Object.entries(LAYERS))
     it(`${tree}: folders import downward only`, () => {
-      const files = globSync(`${tree}/**/*.ts`, { cwd: ROOT }).filter(
-        (file) => !file.startsWith('node/peer/dashboard/page/')
-      )
+      const files = globSync(`${tree}/**/*.{ts,tsx}`, { cwd: ROOT })
       const unplaced = [...new Set(files.map(layerOf))].filter((folder) => !layers.includes(folder))
       assert.deepEqual(unplaced, [], 'a new folder needs its place in this list')
       const upward = files
