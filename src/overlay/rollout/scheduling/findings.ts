@@ -68,9 +68,10 @@ export function judgeObject(
   if (comparison === undefined) return rehearsal && judge(rehearsal)
   if (rehearsal === undefined) return judge(comparison)
   if (rehearsal.entry === comparison.entry) return join(judge(rehearsal), judge(comparison))
-  // The host of a run may have rehearsed a later release than the one that it installs.
+  // The host of a run may have rehearsed a later release than the one that it installs. If both halt, the operator has moved on.
   const isLater = rehearsal.result.version > comparison.result.version
-  return judge(isLater && !halts(comparison) ? rehearsal : comparison)
+  const matters = halts(rehearsal) || !halts(comparison)
+  return judge(isLater && matters ? rehearsal : comparison)
 }
 
 /** Other peers rely on what a rehearsal has covered, and `undo` on what it knows about the rollback, so a comparison only adds to it. */

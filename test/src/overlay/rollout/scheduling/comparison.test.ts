@@ -96,6 +96,18 @@ describe('L55: a host that compares its real data', () => {
     assert.deepEqual([peer.pending, peer.published?.findings], [[], [ROWS.text]])
   })
 
+  it('publishes what halts the next release, although an earlier comparison has halted too', () => {
+    const peer = new ComparingPeer()
+    peer.isRelease = true
+    peer.release(FREELY, UNSET)
+    peer.start()
+    peer.compared(ROWS)
+    peer.controlled(ROWS)
+    peer.release()
+    peer.report([SESSIONS], { version: 3 })
+    assert.partialDeepStrictEqual(peer.published, { version: 3, level: 'data', findings: [SESSIONS.text] })
+  })
+
   it('tries again without a failure if the old version changes the same data, but not for ever', () => {
     const { peer } = beginComparison()
     for (let tries = 1; tries < 3; tries++) {
