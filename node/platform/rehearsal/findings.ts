@@ -6,7 +6,7 @@ import { sha256 } from '../../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { Declared } from '../../../src/upgrade/rehearsal-settings.ts'
-import { joinPaths, ROOT } from './responses/fields.ts'
+import { groupOf, joinPaths, ROOT } from './responses/fields.ts'
 
 export type FindingKind =
   /** A step failed, such as the migration. The subject is the step. */
@@ -81,6 +81,8 @@ export interface Finding {
   /** The finding applies to `count` of the `of` things that were compared. */
   count: number
   of: number
+  /** All the files of a directory that this finding is about, in the order of the examples. It is missing if there are more. */
+  files?: string[] | undefined
   /** How many of the changed files had contents, and now have none. */
   emptied?: number
   unit: Unit
@@ -103,7 +105,7 @@ export interface Finding {
 
 /** A change that the old version makes to its data by merely starting or running. Its names are not masked. */
 export type OwnChange = Pick<Finding, 'kind' | 'unit' | 'subject' | 'fields' | 'count' | 'of'> &
-  Partial<Pick<Finding, 'halts' | 'emptied'>>
+  Partial<Pick<Finding, 'halts' | 'files' | 'emptied'>>
 
 export const MAX_EXAMPLES = 3
 const SHOWN_FIELDS = 5
@@ -201,10 +203,14 @@ export function findingId(service: string, finding: Finding): string {
   return withHash(broad, [broad, fields.toSorted(), statuses.toSorted(), unconfirmed !== undefined])
 }
 
-/** Up to release 0.11.0, the fields of a subject shared one id, and a rehearsal blamed the rollback for what it first saw there. */
+/**
+ * The id of a directory covers its files. Up to release 0.11.0, the fields of a subject shared one id too, and a rehearsal blamed the
+ * rollback for what it first saw there.
+ */
 function listEarlierForms(finding: Finding): Finding[] {
   if (!isLoss(finding)) return [finding]
-  const forms = [finding, { ...finding, fields: finding.idFields ?? finding.fields }]
+  const { unit, subject, fields, idFields = fields } = finding
+  const forms = [finding, { ...finding, subject: unit === 'file' ? groupOf(subject) : subject, fields: idFields }]
   return [...forms, ...forms.map((one): Finding => ({ ...one, after: 'rollback' }))]
 }
 
@@ -237,10 +243,20 @@ export const excused = (finding: Finding, excuse: string): Finding =>
 /** Such a finding names one field at most, so that its id does not depend on what else a host has lost. */
 const isLoss = ({ kind }: Finding): boolean => ['lost', 'changed', 'constraint'].includes(kind)
 
+/** Gives each named file a finding of its own, so that accepting its loss leaves the rest of its directory protected. */
+function splitByFile({ files, ...finding }: Finding): Finding[] {
+  if (files === undefined || !finding.halts) return [finding]
+  const { emptied, examples, ...others } = finding
+  const common = { ...others, count: 1, of: 1, ...(emptied === files.length && { emptied: 1 }) }
+  return files.map((subject, at) => ({ ...common, subject, examples: examples.slice(at, at + 1) }))
+}
+
 /** Merges the findings that have the same kind and subject, and for losses the same field. */
 export function mergeFindings(findings: readonly Finding[]): Finding[] {
   const placeOf = ({ kind, unit, excuse, subject }: Finding): string => [kind, unit, excuse, subject].join('\n')
-  const groups = Map.groupBy(findings, (one) => [placeOf(one), one.after, isLoss(one) ? one.fields : ''].join('\n'))
+  const groups = Map.groupBy(findings.flatMap(splitByFile), (one) =>
+    [placeOf(one), one.after, isLoss(one) ? one.fields : ''].join('\n')
+  )
   const merged = [...groups.values()].map(mergeGroup)
   const losses = Map.groupBy(merged.filter(isLoss), placeOf)
   return merged.map((one) => {
@@ -385,8 +401,9 @@ export const DECLARED = 'upgrade.ts declares this'
 export function applyDeclarations(finding: Finding, declared: Declared): Finding {
   const list = listFor(finding)
   if (list === undefined) return finding
-  const { subject, fields } = finding
-  if (isDeclared(declared[list], subject)) return excused(finding, DECLARED)
+  const { subject, fields, files } = finding
+  const isListed = (name: string): boolean => isDeclared(declared[list], name)
+  if (isListed(subject) || files?.every(isListed)) return excused(finding, DECLARED)
   const patterns = declared[list].map((one) => toPattern(one, true))
   const ofFields = patterns.filter((one) => !one.test(subject))
   const open = fields.filter(

@@ -4,7 +4,10 @@ import type { Finding } from './findings.ts'
 import { withPublicNames } from './public-names.ts'
 import type { Place } from './report.ts'
 
-const keyOf = ({ kind, unit, subject, fields }: Finding): string => JSON.stringify([kind, unit, subject, fields])
+type Names = Pick<Finding, 'subject' | 'fields' | 'files'>
+
+const keyOf = ({ kind, unit, subject, fields, files }: Finding): string =>
+  JSON.stringify([kind, unit, subject, fields, files])
 
 /** Returns a finding that has the names of a place, or undefined if the place has only fixed names. */
 function asFinding(place: Place): Finding | undefined {
@@ -17,7 +20,7 @@ function asFinding(place: Place): Finding | undefined {
 }
 
 /** The tables of software that is installed on the host do not occur in the code. An operator finds their names in the examples. */
-function rename(finding: Finding, names: Pick<Finding, 'subject' | 'fields'>): Finding {
+function rename(finding: Finding, names: Names): Finding {
   const { unit, subject, examples } = finding
   if (unit !== 'row' || subject === names.subject) return { ...finding, ...names }
   const [first = 'some rows differ', ...others] = examples
@@ -27,7 +30,7 @@ function rename(finding: Finding, names: Pick<Finding, 'subject' | 'fields'>): F
 /** Remembers its results, because a rehearsal reports after every step, and a new name requires a search of the code. */
 export class OutcomeMask {
   readonly #directories: readonly string[]
-  readonly #known = new Map<string, Pick<Finding, 'subject' | 'fields'>>()
+  readonly #known = new Map<string, Names>()
 
   /** @param directories the directories with the code of the versions */
   constructor(directories: readonly string[]) {
@@ -37,8 +40,8 @@ export class OutcomeMask {
   async apply({ findings, compared, gaps }: Outcome): Promise<Outcome> {
     const named = [...findings, ...[...compared, ...gaps].flatMap((place) => asFinding(place) ?? [])]
     const unknown = named.filter((one) => !this.#known.has(keyOf(one)))
-    for (const [at, { subject, fields }] of (await withPublicNames(unknown, this.#directories)).entries())
-      this.#known.set(keyOf(unknown[at]!), { subject, fields })
+    for (const [at, { subject, fields, files }] of (await withPublicNames(unknown, this.#directories)).entries())
+      this.#known.set(keyOf(unknown[at]!), { subject, fields, files })
     const mask = <T extends Place>(place: T): T => {
       const finding = asFinding(place)
       if (finding === undefined) return place

@@ -15,7 +15,7 @@ export async function withPublicNames(
   directories: readonly string[]
 ): Promise<Finding[]> {
   const isNamed = ({ kind }: Finding) => kind !== 'failure' && kind !== 'unmatched'
-  const names = findings.filter(isNamed).flatMap(({ subject, fields }) => [subject, ...fields])
+  const names = findings.filter(isNamed).flatMap(({ subject, fields, files = [] }) => [subject, ...fields, ...files])
   if (names.length === 0) return [...findings]
   const unknown = await findUnknown(names.flatMap(wordsIn), directories)
   const mask = (name: string, least: number) => maskName(name, least, unknown)
@@ -26,14 +26,15 @@ export async function withPublicNames(
       .join('')
   return findings.map((finding) => {
     if (!isNamed(finding)) return finding
-    const { subject, fields, unit } = finding
+    const { subject, fields, files, unit } = finding
     const pathAt = unit === 'request' ? subject.indexOf(' ') : 0
     const versionAt = (unit === 'call' ? VERSION.exec(subject)?.index : undefined) ?? subject.length
     const name = mask(subject.slice(pathAt, versionAt), unit === 'request' ? 2 : 1)
     return {
       ...finding,
       subject: subject.slice(0, pathAt) + name + subject.slice(versionAt),
-      fields: [...new Set(fields.map(maskField))]
+      fields: [...new Set(fields.map(maskField))],
+      ...(files?.some((one) => mask(one, 2) !== one) && { files: undefined })
     }
   })
 }

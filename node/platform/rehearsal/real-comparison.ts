@@ -39,10 +39,10 @@ export interface ComparisonOptions {
   ownChanges?: readonly OwnChange[] | undefined
   /**
    * Runs the reverse migration from the new state into a directory below `work`, and returns that directory. It is called only if
-   * something seems to be lost. What it restores is no loss.
-   * @default the version has no reverse migration
+   * something seems to be lost. What it restores is no loss. It returns undefined if the version has no reverse migration.
+   * @default the version has none
    */
-  roundTrip?: (() => Promise<string>) | undefined
+  roundTrip?: (() => Promise<string | undefined>) | undefined
 }
 
 function findOrigin({ declared: { hasMigration }, isConverted }: ComparisonPlan): RealReading['entries'] {
@@ -114,9 +114,9 @@ export class RealComparison implements AsyncDisposable {
         loss,
         findings.map((one) => ({ ...one, of }))
       )
-      return own === undefined
-        ? []
-        : [{ kind, unit, subject, fields, count: own.count, of, ...(own.emptied && { emptied: own.emptied }) }]
+      if (own === undefined) return []
+      const { count, files, emptied } = own
+      return [{ kind, unit, subject, fields, count, of, ...(files && { files }), ...(emptied && { emptied }) }]
     })
     this.#ownChanges = [...ownChanges, ...this.#ownChanges]
     return { ownChanges, report: await this.#report() }
@@ -126,16 +126,16 @@ export class RealComparison implements AsyncDisposable {
     return this.#inspector[Symbol.asyncDispose]()
   }
 
-  async #tryRoundTrip(signal: AbortSignal, roundTrip: () => Promise<string>): Promise<void> {
-    let directory: string
+  async #tryRoundTrip(signal: AbortSignal, roundTrip: () => Promise<string | undefined>): Promise<void> {
+    let directory: string | undefined
     try {
       directory = await roundTrip()
     } catch (error) {
       signal.throwIfAborted()
       // Nothing has shown that the data can be restored, so the losses stand.
       this.#failure = { step: 'reverse migration', reason: errorMessage(error), said: [] }
-      return
     }
+    if (directory === undefined) return
     const restored: Outcome = await this.#inspector.runUntil(signal, 'compareRestored', this.#plan.states, directory)
     // What only the rollback would lose is a matter for the rehearsal.
     const findings = confirmLosses(this.#observed.findings, restored)

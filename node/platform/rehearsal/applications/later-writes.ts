@@ -13,16 +13,8 @@ import { copyInto } from '../../../base/files/mirror.ts'
 import { removeTreeSync } from '../../../base/files/removed-trees.ts'
 import { checkRoom } from '../../../base/files/state-files.ts'
 import { readMigration } from '../../applications/sandbox/application-record.ts'
-import {
-  groupOf,
-  isDatabase,
-  listFiles,
-  listJournals,
-  objectFiles,
-  openCopy,
-  queryCounts,
-  quoted
-} from '../state/inventory.ts'
+import { groupOf } from '../responses/fields.ts'
+import { isDatabase, listFiles, listJournals, objectFiles, openCopy, queryCounts, quoted } from '../state/inventory.ts'
 
 /** The differences in one table, or in the files of one entry at the top of the application's directory. */
 export interface LaterWrites {

@@ -16,6 +16,7 @@ import { Refusal } from '../../../../src/errors.ts'
 import { exactDuration } from '../../../../src/schedule/duration.ts'
 import { mayMigrate } from '../../../../src/upgrade/application/application-paths.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { decodeModule } from '../../../../src/upgrade/module-names.ts'
 import type { RehearsalScope } from '../../../../src/upgrade/peer-rehearsal.ts'
 import type { RehearsalSettings } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { declaresDatabase, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
@@ -333,16 +334,21 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
 
 /**
  * Runs the reverse migration of the version on a copy of a real state that it has migrated, and resolves with the resulting state.
- * Rejects if there is no such migration, or if it fails. The caller deletes the directory of the host.
+ * Resolves with undefined if there is no such migration, and rejects if it fails. The caller deletes the directory of the host.
  */
-export async function reverseOnPeer(init: Omit<PeerRehearsalInit, 'snapshot'>, migrated: string): Promise<string> {
+export async function reverseOnPeer(
+  init: Omit<PeerRehearsalInit, 'snapshot'>,
+  migrated: string
+): Promise<string | undefined> {
   const { object, peer, group, host, settings, signal } = init
+  const { rollback } = await planVersions(init, join(host.directory, ROLLBACK))
+  // Without `revert`, the rollback of a release only installs the earlier code.
+  if (rollback?.migration?.module == null || decodeModule(rollback.migration.module).role === 'restore')
+    return undefined
   // Outside of a sandbox, an application's `revert` would reach its shared database and its volumes.
   if (settings.release !== undefined && !init.hasSandbox) throw new Error('"revert" is tried only in a sandbox')
   const work = join(host.directory, 'work')
   makeDirectories(work)
-  const { rollback } = await planVersions(init, join(host.directory, ROLLBACK))
-  if (rollback?.migration?.module == null) throw new Error('the version has no reverse migration')
   const child = await RehearsalProcess.start(host.directory, { isUrgent: true })
   try {
     child.send({ host: adaptHost(host), reversal: { object, peer, group, work, rollback, migrated } })

@@ -48,7 +48,7 @@ export const isRecord = (value: unknown): value is Record<string, unknown> =>
   !(value instanceof Uint8Array || value instanceof Date || value instanceof Decimal)
 
 const itemPath = (path: string): string => (path === ROOT ? '[]' : `${path}[]`)
-const fieldPath = (path: string, key: string): string => `${path === ROOT ? '' : `${path}.`}${withoutId(key)}`
+export const fieldPath = (path: string, key: string): string => `${path === ROOT ? '' : `${path}.`}${withoutId(key)}`
 
 export function columnsOf(value: unknown): Columns {
   const columns: Columns = new Map()
@@ -177,6 +177,9 @@ export const joinPaths = (lists: readonly (readonly string[])[]): string[] =>
 
 /** Returns the first part of a key, such as "order/". A key without a separator has the empty prefix. */
 export const prefixOf = (key: string): string => /^[^/:]{0,48}[/:]/.exec(key)?.[0] ?? ''
+
+/** Files are counted by their top-level directory. */
+export const groupOf = (file: string): string => file.replace(/\/.*/s, '/')
 
 const MAX_SHOWN = 200
 

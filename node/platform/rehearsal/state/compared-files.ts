@@ -5,17 +5,10 @@ import { getOrInsert } from '../../../../src/caches.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
 import type { Outcome } from '../coverage.ts'
-import { CONTENT } from '../responses/fields.ts'
-import {
-  groupOf,
-  hasSameJournals,
-  type Inventory,
-  objectFiles,
-  seemsDatabase,
-  UNREADABLE_DATABASE
-} from './inventory.ts'
+import { CONTENT, groupOf } from '../responses/fields.ts'
+import { hasSameJournals, type Inventory, objectFiles, seemsDatabase, UNREADABLE_DATABASE } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
-import { describeLostRecords, hasRecords } from './record-files.ts'
+import { describeLostContents, hasRecords } from './plain-files.ts'
 import { Tally } from './tally.ts'
 
 const pathOf = ({ directory }: Inventory, file: string): string => join(objectFiles(directory), file)
@@ -49,15 +42,17 @@ function indexNewFiles(before: Inventory, after: Inventory): (file: string) => s
   }
 }
 
-/** A service adds to its logs when it starts, so only a log that is gone or empty counts. A rotation explains both. */
+/** A service adds to its logs at every start, and they may be large, so only their sizes count. A rotation explains any loss. */
 function compareLogs(tally: Tally, before: Inventory, after: Inventory): void {
   const written = after.logs.filter((file) => ![0, sizeOf(before, file)].includes(sizeOf(after, file)))
-  const rotated = new Set(written.map(withoutRotation))
+  const rotations = Map.groupBy(written, withoutRotation)
   for (const file of before.logs) {
-    if (sizeOf(before, file) === 0 || rotated.has(withoutRotation(file))) continue
     const size = sizeOf(after, file)
-    if (size === undefined) tally.add('gone', groupOf(file), () => `the file ${file} is missing`)
-    else if (size === 0) tally.addEmptied(groupOf(file), file)
+    if ((size ?? 0) >= sizeOf(before, file)!) continue
+    if (rotations.get(withoutRotation(file))?.some((other) => other !== file)) continue
+    if (size === undefined) tally.addFile('gone', file, 'is missing')
+    else if (size === 0) tally.addEmptied(file)
+    else tally.addFile('overwritten', file, 'was truncated')
   }
 }
 
@@ -68,23 +63,23 @@ export function compareFiles(before: Inventory, after: Inventory, level: 'all' |
   const compareFile = (file: string): void => {
     const was = pathOf(before, file)
     const now = pathOf(after, file)
-    const group = groupOf(file)
     const size = sizeOf(after, file)
     const isRotated = (): boolean => listCopies(file).some((one) => withoutRotation(one) === withoutRotation(file))
-    if (size !== undefined && isEmptied(was, now)) return isRotated() ? undefined : tally.addEmptied(group, file)
+    if (size !== undefined && isEmptied(was, now)) return isRotated() ? undefined : tally.addEmptied(file)
     if (level === 'emptied') return
-    if (size === undefined)
-      return listCopies(file).length > 0 ? undefined : tally.add('gone', group, () => `the file ${file} is missing`)
+    if (size === undefined) return listCopies(file).length > 0 ? undefined : tally.addFile('gone', file, 'is missing')
     const areJournalsSame = hasSameJournals(was, now)
     if (areJournalsSame && size === sizeOf(before, file) && sha256OfFile(was) === sha256OfFile(now)) return
-    const example = (): string => `the file ${file} has changed`
-    const lost = hasRecords(file) ? describeLostRecords(was, now) : undefined
-    if (lost !== undefined && !isRotated()) return tally.add('overwritten', group, () => `the file ${file} ${lost}`)
     const paths = hasRecords(file) ? undefined : compareJsonFiles(was, now, level === 'losses')
-    if (paths !== undefined && paths.length > 0) return tally.add('overwritten', group, example, paths)
+    if (paths?.length) return tally.add('overwritten', groupOf(file), () => `the file ${file} has changed`, paths)
     if (paths !== undefined && areJournalsSame) return
-    tally.add('rewritten', group, example)
-    if ([was, now].some(seemsDatabase)) tally.skip(group, { ...UNREADABLE_DATABASE, element: CONTENT })
+    if ([was, now].some(seemsDatabase)) {
+      tally.skip(groupOf(file), { ...UNREADABLE_DATABASE, element: CONTENT })
+      return tally.addFile('rewritten', file, 'has changed')
+    }
+    const lost = describeLostContents(was, now)
+    if (lost !== undefined && !isRotated()) return tally.addFile('overwritten', file, lost)
+    if (level === 'all') tally.addFile('reformatted', file, 'has changed')
   }
   for (const file of before.files) tally.attempt(groupOf(file), () => compareFile(file))
   compareLogs(tally, before, after)

@@ -5,9 +5,12 @@
 import { closeSync, lstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { getOrInsert } from '../../../../src/caches.ts'
 import { unlessCode } from '../../../../src/error-codes.ts'
+import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import { RESERVED } from '../../../../src/versions/state-store.ts'
+import { decodeStored } from '../../../base/encoding/value-codec.ts'
 import { readFully, sha256OfFile } from '../../../base/files/file-contents.ts'
 import { lacksSpace } from '../../../base/os/system-errors.ts'
 import type { RowidRange } from '../../../base/sqlite/changed-rows.ts'
@@ -17,13 +20,13 @@ import { fingerprint, RECORD, readRecord } from '../../../library/program/instal
 import { ALL_DATA, explainError, placeOf, type Why } from '../coverage.ts'
 import { isDeclared, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
-import { prefixOf } from '../responses/fields.ts'
+import { fieldPath, groupOf, isRecord, prefixOf, ROOT } from '../responses/fields.ts'
 
 export interface Collection {
   name: string
   unit: Unit
   count: number
-  /** For a table, the number of values in each column that are neither NULL nor empty, if they were counted. */
+  /** The number of values in each column or field that are neither null nor empty, if they were counted. */
   filled: Map<string, number>
 }
 
@@ -44,7 +47,7 @@ export interface Selection {
   locate(path: string): string
   /** Returns the rows to read, by table. A table that is not listed is read in full. */
   rangesOf(file: string): ReadonlyMap<string, readonly RowidRange[]> | undefined
-  readsEntries: boolean
+  readsEntries: 'none' | 'keys' | 'values'
   countsValues: boolean
 }
 
@@ -65,22 +68,28 @@ const SQLITE_READ_ONLY = 8
 const SQLITE_CORRUPT = 11
 /** Installed and compiled code, and the peer's own records. */
 const CODE = /(^|\/)(node_modules|__pycache__)(\/|$)|(^|\/)\.upstart|\.pyc$/
-/** Files that a service creates again, and that a migration therefore need not copy. */
+/** Files that a service creates again, and that a hand-written migration therefore need not copy. */
 const DISPOSABLE = /(^|\/)(\.?cache|tmp)\/|\.(pid|lock|tmp)$/
+const CACHE = /\/\.?cache\//
+/** A small file of such a name says which process or which version uses the data. */
+const STAMP = /\.(pid|lock)$|(^|[/._-])version(\.txt)?$/i
+const MAX_STAMP_BYTES = 256
 /** SQLite reads these files together with their database. */
 const JOURNAL = /-(wal|shm|journal)$/
 /** These journals hold changes that are not in their database yet, or the pages that undo them. */
 const DATA_JOURNALS = ['-wal', '-journal']
-const DATABASE_NAME = /\.(db3?|sqlite3?)$/
+const DATABASE_NAME = /\.(db3?|sqlite3?|mdb|duckdb|bolt)$/
 /** The names of log files, including rotated ones. Storage engines give such names to their data too. */
 const LOG = /(^|\/)logs?\/|\.log([.-][\d.-]*\d)?(\.(gz|bz2|xz|zst))?$/
 const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
 /** A file counts as binary if this many of its first bytes include a zero. */
 const PROBED_BYTES = 512
-/** If a store has more prefixes than this, they are probably ids. */
-const MAX_PREFIXES = 1000
+/** If a store has more prefixes than this, or its values have more fields, they are probably ids. */
+const MAX_NAMES = 1000
+/** A replicated class rewrites its rows without changing the values. The round trip of its form tests the values. */
+export const REPLICATED = 'replicated/'
 
-const TRANSIENT: Why = { cause: 'scope', reason: 'caches, temporary files and the contents of logs are left out' }
+const TRANSIENT: Why = { cause: 'scope', reason: 'caches, lock files and the contents of logs are left out' }
 const SCRATCH: Why = { cause: 'scope', reason: 'the service file says so in "scratchTables"' }
 const UNMATCHED: Why = { cause: 'scope', reason: 'no such table was found; check its spelling in "scratchTables"' }
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
@@ -101,8 +110,6 @@ export const findUnread = ({ gaps }: Inventory, table: string): Gap | undefined 
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
-/** Files are counted by their top-level directory. */
-export const groupOf = (file: string): string => file.replace(/\/.*/s, '/')
 /** Selects the class's own entries, without side rows and without the entries of adapters. */
 export const ownEntries = (table: string): string => `${table}.space = 'object' AND ${table}.key < '${RESERVED}'`
 
@@ -261,18 +268,30 @@ function countTables(
   })
 }
 
+const isFilled = (value: unknown): boolean =>
+  listLeaves(value).some((one) => (one instanceof Uint8Array ? one.length > 0 : (one ?? '') !== ''))
+
+/** Counts a value and each of its fields, unless they are blank. A list counts as one value, because a migration may well merge its items. */
+function countFilled(filled: Collection['filled'], value: unknown, path = ROOT): void {
+  if (filled.size >= MAX_NAMES && !filled.has(path)) return
+  filled.set(path, (filled.get(path) ?? 0) + Number(isFilled(value)))
+  if (isRecord(value) && !Array.isArray(value))
+    for (const [key, field] of Object.entries(value)) countFilled(filled, field, fieldPath(path, key))
+}
+
 function countEntries(state: string, { readsEntries, locate }: Selection): Collection[] {
-  if (!readsEntries || !isFile(join(state, STATE_FILE))) return []
+  if (readsEntries === 'none' || !isFile(join(state, STATE_FILE))) return []
   using database = openCopy(locate(join(state, STATE_FILE)))
-  const counts = new Map<string, number>()
-  let total = 0
-  for (const { key } of database.prepare(`SELECT key FROM entry WHERE ${ownEntries('entry')}`).iterate()) {
-    const prefix = prefixOf(String(key))
-    if (counts.size <= MAX_PREFIXES) counts.set(prefix, (counts.get(prefix) ?? 0) + 1)
-    total += 1
+  const prefixes = new Map<string, Collection>()
+  const query = `SELECT key, ${readsEntries === 'values' ? 'value' : 'NULL AS value'} FROM entry WHERE ${ownEntries('entry')}`
+  for (const { key, value } of database.prepare(query).iterate()) {
+    const name = prefixes.size > MAX_NAMES ? '' : prefixOf(String(key))
+    const prefix = getOrInsert(prefixes, name, (): Collection => ({ name, unit: 'entry', count: 0, filled: new Map() }))
+    prefix.count += 1
+    if (value instanceof Uint8Array && name !== REPLICATED) countFilled(prefix.filled, decodeStored(value))
   }
-  const groups = counts.size > MAX_PREFIXES ? new Map([['', total]]) : counts
-  return [...groups].map(([name, count]) => ({ name, unit: 'entry', count, filled: new Map() }))
+  const all = [...prefixes.values()]
+  return all.length > MAX_NAMES ? [{ ...sumCollections(all), name: '' }] : all
 }
 
 /**
@@ -344,6 +363,13 @@ function isMessageLog(root: string, file: string): boolean {
   return !start.includes(0) || start.every((byte) => byte === 0)
 }
 
+/** What a version lists as `data` is data whatever its name, except for stamps, and for a cache directory below an entry. */
+function isDisposable(file: string, { size }: Stats, { data }: Reading): boolean {
+  if (data === undefined) return JOURNAL.test(file) || DISPOSABLE.test(file)
+  const isOfEntry = (entry: string): boolean => file.startsWith(entry) && !CACHE.test(file.slice(entry.length - 1))
+  return !data.some(isOfEntry) || (size <= MAX_STAMP_BYTES && STAMP.test(file))
+}
+
 type SortedFiles = Pick<Inventory, 'databases' | 'files' | 'logs' | 'gaps'> & { untouched: string[] }
 
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
@@ -355,11 +381,11 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
     if (why === IRREGULAR && Object.hasOwn(shipped, file)) return
     skipped.set(`${why.reason} ${groupOf(file)}`, { ...placeOf('file', groupOf(file)), ...why })
   }
-  const sort = (file: string): void => {
+  const sort = (file: string, status: Stats): void => {
     const path = join(root, file)
     const isShipped = Object.hasOwn(shipped, file)
     if (JOURNAL.test(file) && selection.listed.files.has(file.replace(JOURNAL, ''))) return
-    if (JOURNAL.test(file) || DISPOSABLE.test(file)) return isShipped ? undefined : skip(file, TRANSIENT)
+    if (isDisposable(file, status, reading)) return isShipped ? undefined : skip(file, TRANSIENT)
     if (!selection.isTouched(file)) return isShipped ? undefined : void sorted.untouched.push(file)
     if (isShipped && shipped[file] === fingerprint(path) && listJournals(path).length === 0) return
     if (isMessageLog(root, file)) {
@@ -370,9 +396,9 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
     else sorted.files.push(file)
   }
   for (const [file, why] of selection.listed.skipped) skip(file, why)
-  for (const file of selection.listed.files.keys()) {
+  for (const [file, status] of selection.listed.files) {
     try {
-      sort(file)
+      sort(file, status)
     } catch (error) {
       // Otherwise the tables of a database that SQLite had no room to recover would count as lost.
       if (lacksSpace(error)) throw error
@@ -382,13 +408,12 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
   return { ...sorted, gaps: [...sorted.gaps, ...skipped.values()] }
 }
 
-/** Adds up the tables that have the same name in several databases. */
-function sumTables(tables: readonly Collection[]): Collection {
+function sumCollections(all: readonly Collection[]): Collection {
   const filled = new Map<string, number>()
-  for (const [column, count] of tables.flatMap((one) => [...one.filled]))
+  for (const [column, count] of all.flatMap((one) => [...one.filled]))
     filled.set(column, (filled.get(column) ?? 0) + count)
-  const count = tables.reduce((sum, one) => sum + one.count, 0)
-  return { name: tables[0]!.name, unit: 'row', count, filled }
+  const { name, unit } = all[0]!
+  return { name, unit, count: all.reduce((sum, one) => sum + one.count, 0), filled }
 }
 
 const selectAll = (directory: string, { data }: Reading): Selection => ({
@@ -396,7 +421,7 @@ const selectAll = (directory: string, { data }: Reading): Selection => ({
   isTouched: () => true,
   locate: (path) => path,
   rangesOf: () => undefined,
-  readsEntries: true,
+  readsEntries: 'values',
   countsValues: true
 })
 
@@ -419,7 +444,7 @@ export function takeInventory(
     })
   }
   for (const tables of Map.groupBy([...databases.values()].flat(), ({ name }) => name).values())
-    collections.push(sumTables(tables))
+    collections.push(sumCollections(tables))
   for (const [name, { length }] of Map.groupBy([...files, ...logs, ...untouched], groupOf))
     collections.push({ name, unit: 'file', count: length, filled: new Map() })
   return { directory, collections, databases, files, logs, gaps, locate: selection.locate }

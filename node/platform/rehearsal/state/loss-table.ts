@@ -7,7 +7,7 @@ import { type Finding, UNREADABLE } from '../findings.ts'
 const VERDICTS = {
   /** A row, an entry or a file no longer exists. */
   gone: { kind: 'lost', halts: true },
-  /** A value is missing, blank or different, or a file is empty or has fewer records. */
+  /** A value is missing, blank or different, or a file lacks some of its contents. */
   overwritten: { kind: 'changed', halts: true },
   /** A table accepts duplicates that its primary key or a UNIQUE constraint used to reject. */
   unconstrained: { kind: 'constraint', halts: true },
@@ -17,7 +17,8 @@ const VERDICTS = {
     halts: true,
     cause: 'an insert without that column now stores NULL'
   },
-  /** A file in an unknown format has other contents. */
+  reformatted: { kind: 'changed', halts: false, excuse: 'all contents are still there' },
+  /** A database of another engine, or an encrypted one, has other bytes. So it has after every correct migration. */
   rewritten: { kind: 'changed', halts: false, excuse: UNREADABLE },
   /** Where data can only be counted, another place has gained what this one has lost. */
   moved: { kind: 'lost', halts: false, excuse: 'the data seems to have moved' },

@@ -11,7 +11,7 @@ import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { explainError, isObstacle, nameOf, type Outcome, placeOf, placesOf, type Why } from '../coverage.ts'
 import { type Finding, isDeclared, type OwnChange, type Unit } from '../findings.ts'
 import type { CollectionCounts, Gap } from '../report.ts'
-import { changedPaths, prefixOf, shortened } from '../responses/fields.ts'
+import { changedPaths, namedPaths, prefixOf, shortened } from '../responses/fields.ts'
 import { compareFiles } from './compared-files.ts'
 import { compareTables, findSuccessor } from './compared-tables.ts'
 import {
@@ -21,13 +21,12 @@ import {
   listJournals,
   objectFiles,
   openCopy,
-  ownEntries
+  ownEntries,
+  REPLICATED
 } from './inventory.ts'
 import { judgeChange, judgeConstraints } from './loss-table.ts'
 import { Tally } from './tally.ts'
 
-/** A replicated class rewrites its rows without changing the values. The round trip of its form tests the values. */
-const REPLICATED = 'replicated/'
 const REWRITTEN: Why = { cause: 'scope', reason: 'a replicated class rewrites its entries, so they are only counted' }
 const VARIES: Why = { cause: 'varies', reason: 'the old version changes this data by merely running' }
 
@@ -81,28 +80,35 @@ function hasNewData(before: Inventory, after: Inventory): boolean {
   )
 }
 
-/** Finds the collections that have shrunk in the upgrade, and the columns that have fewer values. */
+/** Finds the collections that have shrunk in the upgrade, and the columns and fields that have fewer values. */
 function findShrunk(before: Inventory, after: Inventory): Finding[] {
+  const was = byKey(before)
   const now = byKey(after)
-  const grown = countCollections(before, after).filter((one) => (one.after ?? 0) > (one.before ?? 0))
+  const countGained = (one: Collection): number => one.count - (was.get(keyOfCollection(one))?.count ?? 0)
+  const countFilled = (state: typeof was, keys: readonly string[], field: string): number =>
+    keys.reduce((sum, key) => sum + (state.get(key)?.filled.get(field) ?? 0), 0)
+  /** A field that no longer exists may have a new name. @param keys the old collection, and then the one to which data has moved */
+  const findEmptied = ({ name: subject, unit, count: of, filled }: Collection, ...keys: string[]): Finding[] =>
+    [...filled.keys()].flatMap((field) => {
+      const count = Math.min(of, countFilled(was, keys, field) - countFilled(now, keys, field))
+      if (count <= 0 || !now.get(keys.at(-1)!)!.filled.has(field)) return []
+      return judgeChange('overwritten', { subject, unit, fields: namedPaths([field]), count, of })
+    })
   return before.collections.flatMap((old) => {
     const { name: subject, unit, count: of } = old
-    const next = now.get(keyOfCollection(old))
+    const key = keyOfCollection(old)
+    const next = now.get(key)
     const count = of - (next?.count ?? 0)
-    if (count <= 0)
-      return [...old.filled].flatMap(([column, filled]) => {
-        const missing = filled - (next?.filled.get(column) ?? filled)
-        return missing > 0 ? [judgeChange('overwritten', { subject, unit, fields: [column], count: missing, of })] : []
-      })
+    if (count <= 0) return next === undefined ? [] : findEmptied(old, key)
     const observed = { subject, unit, count, of }
     if (unit === 'file' && next !== undefined)
-      return [judgeChange(hasNewData(before, after) ? 'merged' : 'gone', observed)]
+      return judgeChange(hasNewData(before, after) ? 'merged' : 'gone', observed)
     const couldHold = (other: Unit) => (unit === 'file' ? of === 1 || other === 'file' : other !== 'file')
-    const isMoved = grown.some((other) => {
-      const gained = other.after! - (other.before ?? 0)
-      return couldHold(other.unit) && (next === undefined ? gained >= count : gained === count)
-    })
-    return [judgeChange(isMoved ? 'moved' : 'gone', observed)]
+    const hasRoom = (gained: number) => (next === undefined ? gained >= count : gained === count)
+    const homes = after.collections.filter((one) => couldHold(one.unit) && hasRoom(countGained(one)))
+    const emptied = homes.map((one) => (one.unit === unit ? findEmptied(old, key, keyOfCollection(one)) : []))
+    if (emptied.some(({ length }) => length === 0)) return judgeChange('moved', observed)
+    return emptied[0] ?? judgeChange('gone', observed)
   })
 }
 
@@ -174,9 +180,10 @@ export function confirmLosses(counted: readonly Finding[], { findings: restored,
   const isComplete = findComplete(compared, gaps)
   const stillDiffers = (one: Finding, other: Finding): boolean => {
     if (!isSameSubject(one, other) || other.kind === 'constraint') return false
-    // A file that is back with other contents may have been restored. So may one column, although another one was not.
     if (one.unit === 'file' && !other.halts) return false
-    return one.kind === 'lost' || other.kind === 'lost' || one.fields.join() === other.fields.join()
+    // One column may have been restored, although another one was not. A count of entries names its fields less exactly.
+    const isWhole = one.unit === 'entry' || [one.kind, other.kind].includes('lost')
+    return isWhole || one.fields.join() === other.fields.join()
   }
   const confirmed = counted.filter(
     (one) =>
@@ -184,7 +191,9 @@ export function confirmLosses(counted: readonly Finding[], { findings: restored,
       one.kind === 'constraint' || !isComplete(one) || (one.halts && restored.some((other) => stillDiffers(one, other)))
   )
   return confirmed.map((one) => {
-    const { examples } = restored.find((other) => isRepeated(one, other)) ?? one
+    const { count, examples, files } = restored.find((other) => isRepeated(one, other)) ?? one
+    // What has come back was not lost. A count alone misses all entries of a renamed prefix if one of them is gone.
+    if (count < one.count) return { ...one, count, examples, files }
     return one.examples.length > 0 ? one : { ...one, examples }
   })
 }
@@ -213,7 +222,9 @@ export function findExplanation(finding: Finding, own: readonly OwnChange[], fac
   const isTotal = ({ count, of }: OwnChange): boolean => count >= of
   return own.find((one) => {
     if (!isSameChange(one, finding) || (finding.halts && one.halts === false)) return false
-    // A file that the old version rewrites must not be emptied.
+    // A file that the old version rewrites must not be emptied, and explains no other file.
+    const rewritten = one.kind === 'changed' ? one.files : undefined
+    if (rewritten !== undefined && !finding.files?.every((file) => rewritten.includes(file))) return false
     if ((finding.emptied ?? 0) > factor * (one.emptied ?? 0)) return false
     return finding.count <= factor * one.count || (isTotal(one) && isTotal(finding))
   })

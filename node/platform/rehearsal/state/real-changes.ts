@@ -23,8 +23,8 @@ import { WrittenPages } from '../../../base/sqlite/written-pages.ts'
 import { MIGRATION_RECORD, readMigration } from '../../applications/sandbox/application-record.ts'
 import { joinOutcomes, type Outcome } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
+import { groupOf } from '../responses/fields.ts'
 import {
-  groupOf,
   type Inventory,
   isDatabase,
   isFile,
@@ -207,7 +207,9 @@ export class RealChanges {
     const rangesOf = (path: string): Ranges | undefined => getOrInsert(ranges, path, () => this.#findChangedRows(path))
     // After a round trip, the prefixes have to be listed as compared even if their bytes are the same.
     const hasOtherBytes = (): boolean => method === 'values' || rangesOf(STATE_FILE)?.before.get('entry')?.length !== 0
-    const readsEntries = !this.#areEntriesSafe(method) && hasOtherBytes()
+    // A migration has just decoded every value, so doing that again adds little to the pause.
+    const part = method === 'counts' && this.#reading.entries === 'migrated' ? 'values' : 'keys'
+    const readsEntries = !this.#areEntriesSafe(method) && hasOtherBytes() ? part : 'none'
     const [before, after] = (['before', 'after'] as const).map((side) => {
       const selection: Selection = {
         listed: this.#listed[side],

@@ -7,8 +7,9 @@ import type { DatabaseSync } from 'node:sqlite'
 import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { comparePlace, joinOutcomes, type Outcome, placeOf } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
+import { groupOf } from '../responses/fields.ts'
 import { describeRequired, findTightened, findVanished, listNewRequired, type Relation } from '../schema-changes.ts'
-import { groupOf, type Inventory, objectFiles, openCopy } from './inventory.ts'
+import { type Inventory, objectFiles, openCopy } from './inventory.ts'
 import { isBookkeeping } from './loss-table.ts'
 
 /** SQLite ignores the case of names. */

@@ -3,7 +3,7 @@ import { getOrInsert } from '../../../../src/caches.ts'
 import { explainError, type Outcome, placeOf, type Why } from '../coverage.ts'
 import { type Finding, MAX_EXAMPLES, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
-import { namedPaths, ROOT } from '../responses/fields.ts'
+import { groupOf, namedPaths, ROOT } from '../responses/fields.ts'
 import type { Inventory } from './inventory.ts'
 import { type Change, judgeChange } from './loss-table.ts'
 
@@ -48,13 +48,22 @@ export class Tally {
     const findings = (named.length === 0 ? [ROOT] : named).map((path) => this.#findingOf(change, group, path))
     for (const finding of new Set(findings)) {
       finding.count += 1
+      delete finding.files
       if (finding.examples.length < MAX_EXAMPLES) finding.examples.push(example())
     }
   }
 
-  addEmptied(group: string, file: string): void {
-    this.add('overwritten', group, () => `the file ${file} was emptied`)
-    const finding = this.#findingOf('overwritten', group, ROOT)
+  /** Adds a file as a whole. @param what completes the sentence "the file NAME" */
+  addFile(change: Change, file: string, what: string): void {
+    const finding = this.#findingOf(change, groupOf(file), ROOT)
+    const { count, files = [] } = finding
+    this.add(change, groupOf(file), () => `the file ${file} ${what}`)
+    if (files.length === count && count < MAX_EXAMPLES) finding.files = [...files, file]
+  }
+
+  addEmptied(file: string): void {
+    this.addFile('overwritten', file, 'was emptied')
+    const finding = this.#findingOf('overwritten', groupOf(file), ROOT)
     finding.emptied = (finding.emptied ?? 0) + 1
   }
 

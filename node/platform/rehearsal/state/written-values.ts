@@ -12,10 +12,9 @@ import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { explainError, placeOf, type Why } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
 import type { Gap } from '../report.ts'
-import { CONTENT, columnsOf, isRecord, parseJson, ROOT, scalarKey, shortened } from '../responses/fields.ts'
+import { CONTENT, columnsOf, groupOf, isRecord, parseJson, ROOT, scalarKey, shortened } from '../responses/fields.ts'
 import { isComputed, withoutRoundingError } from '../responses/numbers.ts'
 import {
-  groupOf,
   hasSameJournals,
   type Inventory,
   objectFiles,

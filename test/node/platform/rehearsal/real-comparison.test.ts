@@ -19,7 +19,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { ObjectState } from '../../../../node/base/sqlite/object-state.ts'
 import { writeMigration } from '../../../../node/platform/applications/sandbox/application-record.ts'
-import { findingId, listWiderIds } from '../../../../node/platform/rehearsal/findings.ts'
+import { declarationFor, findingId, listWiderIds } from '../../../../node/platform/rehearsal/findings.ts'
 import {
   type ComparisonOptions,
   type ComparisonPlan,
@@ -29,7 +29,7 @@ import type { RehearsalReport } from '../../../../node/platform/rehearsal/report
 import inspect from '../../../../node/platform/rehearsal/state/inspection.ts'
 import { objectFiles } from '../../../../node/platform/rehearsal/state/inventory.ts'
 
-const DATA = ['shop.db', 'other.db', 'uploads', 'orders', 'logs']
+const DATA = ['shop.db', 'other.db', 'uploads', 'orders', 'logs', 'docs', 'tmp/cache']
 const RELEASE = { data: DATA, scratchTables: ['cache'], strict: false, hasAdapter: false }
 const HAND_WRITTEN = { declared: { changes: [], loses: [] } }
 const SCHEMA = `PRAGMA journal_mode = WAL;
@@ -47,7 +47,16 @@ const FILES = {
   'orders/paid.jsonl': '{"by":"ann","cents":5}\n',
   'logs/payments.log': 'paid\n',
   'logs/payments.log.1': 'paid earlier\n',
-  'logs/access.log': 'GET\n'
+  'logs/access.log': 'GET\n',
+  'docs/diary.txt': 'monday\ntuesday\n',
+  'docs/state.yaml': 'owner: ann\nbalance: 12\n',
+  'docs/contract.lock': 'signed '.repeat(50),
+  'docs/tmp/draft.tmp': 'draft',
+  'docs/travel-journal': 'Rome',
+  'docs/cache/page': 'rendered',
+  'docs/server.lock': '4711',
+  'docs/VERSION': '1.2.3',
+  'tmp/cache/tiles': 'tiles'
 }
 const MANY_ROWS = `CREATE TABLE events (id INTEGER PRIMARY KEY, text TEXT);
   WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) INSERT INTO events SELECT i, 'event ' || i FROM n`
@@ -78,11 +87,17 @@ const write =
   (at) =>
     writeFileSync(at(file), contents)
 
+const remove =
+  (...files: string[]): Step =>
+  (at) => {
+    for (const file of files) rmSync(at(file))
+  }
+
 const rebuild = (table: string, columns: string): string =>
   `CREATE TABLE fresh (${columns}); INSERT INTO fresh SELECT * FROM ${table}; DROP TABLE ${table}; ALTER TABLE fresh RENAME TO ${table}`
 
 const store =
-  (entries: Record<string, number>): Step =>
+  (entries: Record<string, number | string | null>): Step =>
   (_, state) => {
     using object = new ObjectState(state, { bulk: true })
     for (const key of ['loan/a', 'loan/b', 'all', 'debt/a', 'debt/b']) object.space('object').delete(key)
@@ -129,7 +144,22 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
     ['constraint:table:seats:UNIQUE_seat_ 2/2']
   ],
   ['a forgotten primary key', rebuild('sessions', 'id INTEGER'), ['constraint:table:sessions:UNIQUE_id_ 4/4']],
-  ['a deleted file', (at) => rmSync(at('uploads/b.png')), ['lost:uploads/ 1/2']],
+  ['a deleted file', remove('uploads/b.png'), ['lost:uploads/ 1/2']],
+  ['an overwritten upload', write('uploads/b.png', '\x89GIF'), ['changed:uploads/ 1/2']],
+  ['a truncated text file', write('docs/diary.txt', 'monday\n'), ['changed:docs/diary.txt 1/1']],
+  ['a YAML file without a value', write('docs/state.yaml', 'owner: ann\nbalance:\n'), ['changed:docs/state.yaml 1/1']],
+  ['a truncated log', write('logs/payments.log.1', 'paid'), ['changed:logs/ 1/3']],
+  [
+    'each deleted file that the code names',
+    remove('docs/diary.txt', 'docs/state.yaml'),
+    ['lost:docs/diary.txt 1/1', 'lost:docs/state.yaml 1/1']
+  ],
+  [
+    'data that is only named like a lock, a temporary file or a journal',
+    remove('docs/contract.lock', 'docs/tmp/draft.tmp', 'docs/travel-journal'),
+    ['lost:docs/ 3/5']
+  ],
+  ['a cache directory that is itself listed as data', remove('tmp/cache/tiles'), ['lost:tmp/ 1/1']],
   ['an emptied file of an unknown format', write('uploads/b.png', ''), ['changed:uploads/ 1/2']],
   ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/2']],
   ['a CSV file without a column', write('orders/open.csv', 'name\nann\nbob\n'), ['changed:orders/ 1/2']],
@@ -169,6 +199,11 @@ const CORRECT: [what: string, migrate: Step][] = [
   ],
   ['a renamed database', (at) => renameSync(at('shop.db'), at('other.db'))],
   ['a moved file', (at) => renameSync(at('uploads/b.png'), at('orders/b.png'))],
+  ['a text file that has grown', write('docs/diary.txt', 'sunday\nmonday\ntuesday\n')],
+  ['a binary file that has grown', write('uploads/b.png', '\x89PNGmore')],
+  ['a YAML file with another layout', write('docs/state.yaml', 'balance: "12"\nnew: 1\nowner:\n  - ann')],
+  ['a cleared cache and a removed lock', remove('docs/cache/page', 'docs/server.lock')],
+  ['a new version stamp', write('docs/VERSION', '1.3.0')],
   ['a rewritten CSV file', write('orders/open.csv', 'buyer;currency;paid\r\n"bob";EUR;no\r\nann;EUR;')],
   [
     'a JSON file whose contents move under a key',
@@ -208,7 +243,7 @@ describe('L55: the comparison of real data', () => {
 
   async function compare(migrate: Step, { served = '', ...changes }: Scenario = {}) {
     for (const directory of [at('work'), at('code')]) mkdirSync(directory)
-    writeFileSync(at('code', 'schema.sql'), `${SCHEMA} ${MANY_ROWS} ${DATA} total loan UNIQUE`)
+    writeFileSync(at('code', 'schema.sql'), `${SCHEMA} ${MANY_ROWS} ${DATA} total loan UNIQUE diary.txt state.yaml`)
     for (const [file, contents] of Object.entries(FILES)) {
       const path = join(objectFiles(at('old')), file)
       mkdirSync(dirname(path), { recursive: true })
@@ -261,6 +296,22 @@ describe('L55: the comparison of real data', () => {
     assert.equal(findings.length, 2)
   })
 
+  it('L24: names the declaration of a file, and is covered by the id of its directory', async () => {
+    const [finding] = (await compare(remove('docs/diary.txt'))).findings
+    assert.ok(listWiderIds('Shop', finding!).includes('Shop:lost:docs/'))
+    assert.equal(declarationFor(finding!), "loses: ['docs/diary.txt']")
+  })
+
+  for (const [loses, halting] of [
+    ['docs/diary.txt', []],
+    ['docs/', []],
+    ['docs/state.yaml', ['lost:docs/diary.txt 1/1']]
+  ] as const)
+    it(`${halting.length > 0 ? 'halts for' : 'passes'} the loss of docs/diary.txt if ${loses} is declared`, async () => {
+      const declared = { changes: [], loses: [loses], release: RELEASE }
+      assert.deepEqual((await compare(remove('docs/diary.txt'), { declared })).halting, halting)
+    })
+
   it('reads only the changed rows of a large table, and still says how large it is', async () => {
     const migrate = `ALTER TABLE events ADD kind; INSERT INTO events (text) VALUES ('started'); DELETE FROM events WHERE id = 777`
     const { halting, compared } = await compare(migrate, { served: MANY_ROWS })
@@ -312,11 +363,24 @@ describe('L55: the comparison of real data', () => {
       assert.deepEqual([halting, upgrade.failure?.step], [['lost:table:notes 2/2'], 'reverse migration'])
     })
 
+    it('reports no failure if the version turns out to have none', async () => {
+      const { halting, upgrade } = await compare('DELETE FROM notes', { roundTrip: async () => undefined })
+      assert.deepEqual([halting, upgrade.failure], [['lost:table:notes 2/2'], null])
+    })
+
     const served = store({ 'loan/a': 1, 'loan/b': 2 })
     for (const [what, migrated, restored, halting] of [
       ['as many entries, without a round trip', { 'debt/a': 100, 'debt/b': 200 }, undefined, []],
       ['fewer entries that come back', { all: 12 }, { 'loan/a': 1, 'loan/b': 2 }, []],
       ['fewer entries that come back wrong', { all: 12 }, { 'loan/a': 1, 'loan/b': 0 }, ['lost:prefix:loan/ 2/2']],
+      ['one entry fewer under a new prefix', { 'debt/a': 1 }, { 'loan/a': 1 }, ['lost:prefix:loan/ 1/2']],
+      ['a blank that comes back', { 'debt/a': 1, 'debt/b': null }, { 'loan/a': 1, 'loan/b': 2 }, []],
+      [
+        'a blank that stays',
+        { 'debt/a': 1, 'debt/b': '' },
+        { 'loan/a': 1, 'loan/b': '' },
+        ['changed:prefix:loan/ 1/2']
+      ],
       ['an entry that does not come back', { 'loan/a': 1 }, { 'loan/a': 1 }, ['lost:prefix:loan/ 1/2']]
     ] as const)
       it(`judges a hand-written migration with ${what}`, async () => {
@@ -379,6 +443,13 @@ describe('L55: the comparison of real data', () => {
       "UPDATE notes SET text = ''",
       ['changed:table:notes:text 2/2']
     ],
+    ['rewrites the same file', write('docs/diary.txt', 'started'), write('docs/diary.txt', 'begun'), []],
+    [
+      'rewrites another file',
+      write('docs/diary.txt', 'started'),
+      write('docs/state.yaml', '{}'),
+      ['changed:docs/state.yaml 1/1']
+    ],
     ['rewrites a file', write('uploads/b.png', 'other'), write('uploads/b.png', ''), ['changed:uploads/ 1/2']]
   ] as [string, Step, Step, string[]][])
     it(`${halting.length > 0 ? 'still halts' : 'no longer halts'} once it has seen that the old version ${what}`, async () => {
@@ -394,6 +465,14 @@ describe('L55: the comparison of real data', () => {
     const ownChanges = [cleared, { ...cleared, subject: 'notes' }].map((one) => ({ ...one, fields: [] }))
     const report = await compare('DELETE FROM sessions', { ownChanges })
     assert.deepEqual([report.halting, report.ownChanges], [[], [cleared]])
+  })
+
+  it('lets a file that the old version is remembered to rewrite explain no other', async () => {
+    const stamp = { kind: 'changed', unit: 'file', subject: 'docs/', count: 1, of: 5 } as const
+    const ownChanges = [{ ...stamp, fields: [], files: ['docs/diary.txt'] }]
+    assert.deepEqual((await compare(write('docs/state.yaml', '{}'), { ownChanges })).halting, [
+      'changed:docs/state.yaml 1/1'
+    ])
   })
 
   const SOUND = 'ALTER TABLE notes ADD done INTEGER'

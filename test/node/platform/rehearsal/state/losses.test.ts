@@ -257,14 +257,46 @@ describe('the comparison of stored data', () => {
     assert.deepEqual(listGaps({ 'app.sqlite': '\x01other' }), [`app.sqlite ${because}`])
   })
 
-  it('halts for the unreadable files that were emptied, and only notes the others', () => {
+  it('halts for the files that were overwritten or emptied, and only notes those that have kept their contents', () => {
     const pages = (...texts: string[]) =>
       state({ files: Object.fromEntries(texts.map((one, at) => [`pages/${at}`, one])) })
-    const [rewritten, emptied] = restored(pages('a', 'b', 'c', 'd', ''), pages('x', 'x', 'x', '', ''))
-    assert.deepEqual([rewritten!.halts, rewritten!.count], [false, 3])
-    assert.match(summarize(emptied!), /1 of 5 files changed .* \(1 file emptied\)/)
-    assert.deepEqual([emptied!.halts, emptied!.examples], [true, ['the file pages/3 was emptied']])
+    const [grown, lost] = restored(pages('a', 'b', 'c', ''), pages('a b', 'x', '', ''))
+    assert.deepEqual([grown!.halts, grown!.count], [false, 1])
+    assert.match(summarize(lost!), /2 of 4 files changed .* \(1 file emptied\)/)
+    assert.deepEqual(lost!.examples, ['the file pages/1 was overwritten or truncated', 'the file pages/2 was emptied'])
   })
+
+  it('passes a file that is too large to be searched only if it has grown at its end', () => {
+    const rows = `name\n${'ann\n'.repeat(9 * 1024 * 1024)}`
+    const [before, ...others] = [rows, `${rows}bob\n`, rows.replace('ann', '   ')].map((text) =>
+      state({ files: { 'a.csv': text } })
+    )
+    assert.deepEqual(
+      others.map((after) => brief(restored(before!, after))),
+      [[], ['changed a.csv 1']]
+    )
+  })
+
+  for (const [what, entries, found] of [
+    ['emptied strings', { 'a/1': '', 'a/2': { due: 2, tags: ['x'] } }, ['changed a/ 1']],
+    [
+      'emptied fields',
+      { 'a/1': 'milk', 'a/2': { due: null, tags: [], more: 1 } },
+      ['changed a/ 1 due', 'changed a/ 1 tags']
+    ],
+    ['a string that is emptied on its way to another prefix', { 'b/1': '', 'b/2': { due: 2 } }, ['changed a/ 1']],
+    ['a string that is emptied and wrapped', { 'a/1': { text: '' }, 'a/2': { due: 2 } }, ['changed a/ 1']],
+    ['new fields that are blank, and renamed ones', { 'a/1': { text: 'milk', by: '' }, 'a/2': { until: 2 } }, []],
+    [
+      'a new prefix, next to an index without values',
+      { 'b/1': 'milk', 'b/2': 2, 'a-index/1': null, 'a-index/2': null },
+      []
+    ]
+  ] as [string, Record<string, Value>, string[]][])
+    it(`by counting the values of entries, ${found.length === 0 ? 'accepts' : 'finds'} ${what}`, () => {
+      const before = state({ entries: { 'a/1': 'milk', 'a/2': { due: 2, tags: ['x'] } } })
+      assert.deepEqual(brief(compareCounts(before, state({ entries })).findings), found)
+    })
 
   it('halts for an emptied JSON file', () => {
     const [before, after] = ['[1]', ''].map((text) => state({ files: { 'a.json': text } }))
