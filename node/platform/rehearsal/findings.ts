@@ -81,10 +81,10 @@ export interface Finding {
   /** The finding applies to `count` of the `of` things that were compared. */
   count: number
   of: number
-  /** All the files of a directory that this finding is about, in the order of the examples. It is missing if there are more. */
-  files?: string[] | undefined
+  /** The whole files that this finding is about. It is missing if there are more than a few. */
+  files?: Pick<Finding, 'subject' | 'emptied' | 'examples'>[] | undefined
   /** How many of the changed files had contents, and now have none. */
-  emptied?: number
+  emptied?: number | undefined
   unit: Unit
   halts: boolean
   /** The reason why a finding does not halt, if its kind usually does. */
@@ -243,19 +243,27 @@ export const excused = (finding: Finding, excuse: string): Finding =>
 /** Such a finding names one field at most, so that its id does not depend on what else a host has lost. */
 const isLoss = ({ kind }: Finding): boolean => ['lost', 'changed', 'constraint'].includes(kind)
 
-/** Gives each named file a finding of its own, so that accepting its loss leaves the rest of its directory protected. */
-function splitByFile({ files, ...finding }: Finding): Finding[] {
-  if (files === undefined || !finding.halts) return [finding]
-  const { emptied, examples, ...others } = finding
-  const common = { ...others, count: 1, of: 1, ...(emptied === files.length && { emptied: 1 }) }
-  return files.map((subject, at) => ({ ...common, subject, examples: examples.slice(at, at + 1) }))
+/** Gives each listed file a finding of its own, so that accepting its loss leaves the rest of its directory protected. */
+export const splitByFile = <One extends OwnChange>(finding: One): One[] =>
+  finding.files?.map((file) => ({ ...finding, files: undefined, count: 1, of: 1, emptied: undefined, ...file })) ?? [
+    finding
+  ]
+
+/** Returns the same finding if none of its files is excused, and undefined if all are. */
+export function withoutFiles(finding: Finding, isExcused: (file: Finding) => boolean): Finding | undefined {
+  const single = splitByFile(finding)
+  const files = finding.files?.filter((_, at) => !isExcused(single[at]!))
+  if (files === undefined || files.length === single.length) return finding
+  const examples = files.flatMap((one) => one.examples)
+  return files.length === 0 ? undefined : { ...finding, files, count: files.length, examples }
 }
 
 /** Merges the findings that have the same kind and subject, and for losses the same field. */
 export function mergeFindings(findings: readonly Finding[]): Finding[] {
   const placeOf = ({ kind, unit, excuse, subject }: Finding): string => [kind, unit, excuse, subject].join('\n')
-  const groups = Map.groupBy(findings.flatMap(splitByFile), (one) =>
-    [placeOf(one), one.after, isLoss(one) ? one.fields : ''].join('\n')
+  const groups = Map.groupBy(
+    findings.flatMap((one) => (one.halts ? splitByFile(one) : one)),
+    (one) => [placeOf(one), one.after, isLoss(one) ? one.fields : ''].join('\n')
   )
   const merged = [...groups.values()].map(mergeGroup)
   const losses = Map.groupBy(merged.filter(isLoss), placeOf)
@@ -401,13 +409,13 @@ export const DECLARED = 'upgrade.ts declares this'
 export function applyDeclarations(finding: Finding, declared: Declared): Finding {
   const list = listFor(finding)
   if (list === undefined) return finding
-  const { subject, fields, files } = finding
-  const isListed = (name: string): boolean => isDeclared(declared[list], name)
-  if (isListed(subject) || files?.every(isListed)) return excused(finding, DECLARED)
+  const { subject, fields } = finding
+  const undeclared = withoutFiles(finding, (file) => isDeclared(declared[list], file.subject))
+  if (undeclared === undefined || isDeclared(declared[list], subject)) return excused(finding, DECLARED)
   const patterns = declared[list].map((one) => toPattern(one, true))
   const ofFields = patterns.filter((one) => !one.test(subject))
   const open = fields.filter(
     (field) => !ofFields.some((one) => namesOf(subject).some((name) => one.test(`${name} ${field}`)))
   )
-  return open.length === 0 && fields.length > 0 ? excused(finding, DECLARED) : { ...finding, fields: open }
+  return open.length === 0 && fields.length > 0 ? excused(finding, DECLARED) : { ...undeclared, fields: open }
 }

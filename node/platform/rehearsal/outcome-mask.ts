@@ -41,7 +41,7 @@ export class OutcomeMask {
     const named = [...findings, ...[...compared, ...gaps].flatMap((place) => asFinding(place) ?? [])]
     const unknown = named.filter((one) => !this.#known.has(keyOf(one)))
     for (const [at, { subject, fields, files }] of (await withPublicNames(unknown, this.#directories)).entries())
-      this.#known.set(keyOf(unknown[at]!), { subject, fields, files })
+      this.#known.set(keyOf(unknown[at]!), { subject, fields, ...(files === undefined && { files }) })
     const mask = <T extends Place>(place: T): T => {
       const finding = asFinding(place)
       if (finding === undefined) return place

@@ -15,7 +15,9 @@ export async function withPublicNames(
   directories: readonly string[]
 ): Promise<Finding[]> {
   const isNamed = ({ kind }: Finding) => kind !== 'failure' && kind !== 'unmatched'
-  const names = findings.filter(isNamed).flatMap(({ subject, fields, files = [] }) => [subject, ...fields, ...files])
+  const names = findings
+    .filter(isNamed)
+    .flatMap(({ subject, fields, files = [] }) => [subject, ...fields, ...files.map((one) => one.subject)])
   if (names.length === 0) return [...findings]
   const unknown = await findUnknown(names.flatMap(wordsIn), directories)
   const mask = (name: string, least: number) => maskName(name, least, unknown)
@@ -34,7 +36,7 @@ export async function withPublicNames(
       ...finding,
       subject: subject.slice(0, pathAt) + name + subject.slice(versionAt),
       fields: [...new Set(fields.map(maskField))],
-      ...(files?.some((one) => mask(one, 2) !== one) && { files: undefined })
+      ...(files?.some((one) => mask(one.subject, 2) !== one.subject) && { files: undefined })
     }
   })
 }

@@ -9,7 +9,7 @@ import { applyDeclarations, type Finding, mergeFindings, type OwnChange, worstFi
 import { OutcomeMask } from './outcome-mask.ts'
 import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
 import { Inspector, type InspectorInit } from './state/inspector.ts'
-import { confirmLosses, excuseDeclaredGap, findExplanation } from './state/losses.ts'
+import { confirmLosses, excuseDeclaredGap, findUnexplained } from './state/losses.ts'
 import type { RealOutcome, RealReading, StatePair } from './state/real-changes.ts'
 
 const AT_LIMIT: Why = { cause: 'time', reason: 'the comparison reached its time limit' }
@@ -107,17 +107,12 @@ export class RealComparison implements AsyncDisposable {
    */
   async learnOwnChanges(signal: AbortSignal): Promise<{ ownChanges: OwnChange[]; report: RehearsalReport }> {
     const { findings } = await this.#inspector.runUntil(signal, 'compareOriginals', this.#plan.states)
-    const ownChanges = this.#listLosses().flatMap((loss): OwnChange[] => {
-      const { kind, unit, subject, fields, of } = loss
-      // Only the files that had changed were copied, so the copy does not show how many there are.
-      const own = findExplanation(
-        loss,
-        findings.map((one) => ({ ...one, of }))
-      )
-      if (own === undefined) return []
-      const { count, files, emptied } = own
-      return [{ kind, unit, subject, fields, count, of, ...(files && { files }), ...(emptied && { emptied }) }]
-    })
+    const ownChanges = this.#listLosses().flatMap((loss) =>
+      findings
+        // Only the files that had changed were copied, so the copy does not show how many there are.
+        .map((own) => ({ ...own, of: loss.of, examples: [] }))
+        .filter((own) => findUnexplained(loss, [own]) !== loss)
+    )
     this.#ownChanges = [...ownChanges, ...this.#ownChanges]
     return { ownChanges, report: await this.#report() }
   }
@@ -143,7 +138,7 @@ export class RealComparison implements AsyncDisposable {
   }
 
   #judge(): Finding[] {
-    const unexplained = this.#observed.findings.filter((one) => findExplanation(one, this.#ownChanges) === undefined)
+    const unexplained = this.#observed.findings.flatMap((one) => findUnexplained(one, this.#ownChanges) ?? [])
     return unexplained.map((one) => applyDeclarations(one, this.#plan.declared))
   }
 
@@ -166,7 +161,7 @@ export class RealComparison implements AsyncDisposable {
       coverage,
       obstacle: findObstacle(coverage),
       isDataChanged: true,
-      ownChanges: findings.flatMap((one) => findExplanation(one, this.#ownChanges) ?? []),
+      ownChanges: findings.flatMap((one) => this.#ownChanges.find((own) => findUnexplained(one, [own]) !== one) ?? []),
       compared: { ...requests, ...totals, converted: 0, rollback: false },
       skipped: describeGaps(coverage.notCompared),
       ignored: [],

@@ -10,10 +10,11 @@ export type Step = readonly [from: string, to: string]
 type Remembered = Readonly<Record<string, { step: Step; changes: readonly OwnChange[] }>>
 
 /**
- * Whether a change will be the same at later starts, as emptying a table or writing the time into one row is. A start that has expired
+ * Whether a change will be the same at later starts, as emptying a table or writing the time into a row or a file is. A start that has expired
  * 300 rows may expire none tomorrow, and must not excuse a migration that loses four of them.
  */
-const isLasting = ({ kind, count, of }: OwnChange): boolean => count === of || (kind === 'changed' && count === 1)
+const isLasting = ({ kind, count, of, files }: OwnChange): boolean =>
+  count === of || (kind === 'changed' && (count === 1 || files !== undefined))
 
 /**
  * Knowledge about a start applies only to the two versions between which it was observed. Each comparison passes on what it has seen

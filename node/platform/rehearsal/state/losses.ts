@@ -9,7 +9,7 @@ import type { Declared } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { decodeStored } from '../../../base/encoding/value-codec.ts'
 import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { explainError, isObstacle, nameOf, type Outcome, placeOf, placesOf, type Why } from '../coverage.ts'
-import { type Finding, isDeclared, type OwnChange, type Unit } from '../findings.ts'
+import { type Finding, isDeclared, type OwnChange, splitByFile, type Unit, withoutFiles } from '../findings.ts'
 import type { CollectionCounts, Gap } from '../report.ts'
 import { changedPaths, namedPaths, prefixOf, shortened } from '../responses/fields.ts'
 import { compareFiles } from './compared-files.ts'
@@ -214,26 +214,30 @@ export function combineUnreverted(counted: readonly Finding[], { findings, compa
   return [...others, ...findings].map((one) => ({ ...one, after: 'upgrade' }))
 }
 
+/** A change of the old version explains a finding if it concerns as many rows, or all rows. */
+function explains(own: OwnChange, finding: Finding, factor: number): boolean {
+  const isTotal = ({ count, of }: OwnChange): boolean => count >= of
+  if (!isSameChange(own, finding) || (finding.halts && own.halts === false)) return false
+  // A file that the old version rewrites must not be emptied.
+  if ((finding.emptied ?? 0) > factor * (own.emptied ?? 0)) return false
+  return finding.count <= factor * own.count || (isTotal(own) && isTotal(finding))
+}
+
 /**
- * Returns the change of the old version that explains a finding, such as expired sessions. It has to concern as many rows, or all rows.
+ * Returns the part of a finding that the old version does not cause too, as it does by expiring sessions. A file that it rewrites
+ * explains no other, whereas the sessions that it deletes have other names each time.
  * @param factor how many times as often as the old version the other versions have started
  */
-export function findExplanation(finding: Finding, own: readonly OwnChange[], factor = 1): OwnChange | undefined {
-  const isTotal = ({ count, of }: OwnChange): boolean => count >= of
-  return own.find((one) => {
-    if (!isSameChange(one, finding) || (finding.halts && one.halts === false)) return false
-    // A file that the old version rewrites must not be emptied, and explains no other file.
-    const rewritten = one.kind === 'changed' ? one.files : undefined
-    if (rewritten !== undefined && !finding.files?.every((file) => rewritten.includes(file))) return false
-    if ((finding.emptied ?? 0) > factor * (one.emptied ?? 0)) return false
-    return finding.count <= factor * one.count || (isTotal(one) && isTotal(finding))
-  })
+export function findUnexplained(finding: Finding, own: readonly OwnChange[], factor = 1): Finding | undefined {
+  const counted = own.filter(({ kind, files }) => kind === 'lost' || files === undefined)
+  if (counted.some((one) => explains(one, finding, factor))) return undefined
+  return withoutFiles(finding, (file) => own.flatMap(splitByFile).some((one) => explains(one, file, 1)))
 }
 
 /** Turns a finding of a rehearsal into a gap if the old version also causes it. The rollback is a second start. */
 export function withoutOwnChanges(finding: Finding, own: readonly Finding[]): Partial<Outcome> {
-  if (findExplanation(finding, own, 2) === undefined) return { findings: [finding] }
-  return { gaps: placesOf(finding).map((place) => ({ ...place, ...VARIES })) }
+  const rest = findUnexplained(finding, own, 2)
+  return rest ? { findings: [rest] } : { gaps: placesOf(finding).map((place) => ({ ...place, ...VARIES })) }
 }
 
 /** Nobody has to wait for a comparison whose result the author has accepted in advance. */

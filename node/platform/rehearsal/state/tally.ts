@@ -54,17 +54,18 @@ export class Tally {
   }
 
   /** Adds a file as a whole. @param what completes the sentence "the file NAME" */
-  addFile(change: Change, file: string, what: string): void {
+  addFile(change: Change, file: string, what: string, more?: { emptied: 1 }): void {
     const finding = this.#findingOf(change, groupOf(file), ROOT)
-    const { count, files = [] } = finding
-    this.add(change, groupOf(file), () => `the file ${file} ${what}`)
-    if (files.length === count && count < MAX_EXAMPLES) finding.files = [...files, file]
+    const { count, files = [], emptied = 0 } = finding
+    const example = `the file ${file} ${what}`
+    this.add(change, groupOf(file), () => example)
+    if (more !== undefined) finding.emptied = emptied + 1
+    const isListed = files.length === count && count < MAX_EXAMPLES
+    if (isListed) finding.files = [...files, { subject: file, examples: [example], ...more }]
   }
 
   addEmptied(file: string): void {
-    this.addFile('overwritten', file, 'was emptied')
-    const finding = this.#findingOf('overwritten', groupOf(file), ROOT)
-    finding.emptied = (finding.emptied ?? 0) + 1
+    this.addFile('overwritten', file, 'was emptied', { emptied: 1 })
   }
 
   #findingOf(change: Change, group: string, path: string): Finding {

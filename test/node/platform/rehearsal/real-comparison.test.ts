@@ -467,9 +467,21 @@ describe('L55: the comparison of real data', () => {
     assert.deepEqual([report.halting, report.ownChanges], [[], [cleared]])
   })
 
+  it('names only the files that neither the old version nor a declaration explains', async () => {
+    const migrate: Step = (path) => {
+      for (const file of ['diary.txt', 'state.yaml', 'travel-journal']) writeFileSync(path(`docs/${file}`), 'other')
+    }
+    const declared = { changes: [], loses: ['docs/travel-journal'], release: RELEASE }
+    const { comparison } = await compare(migrate, { declared })
+    await comparison.keepOriginals(NEVER)
+    apply(at('old'), write('docs/diary.txt', 'started'))
+    const { report } = await comparison.learnOwnChanges(NEVER)
+    assert.deepEqual(listHalting(report), ['changed:docs/state.yaml 1/1'])
+  })
+
   it('lets a file that the old version is remembered to rewrite explain no other', async () => {
     const stamp = { kind: 'changed', unit: 'file', subject: 'docs/', count: 1, of: 5 } as const
-    const ownChanges = [{ ...stamp, fields: [], files: ['docs/diary.txt'] }]
+    const ownChanges = [{ ...stamp, fields: [], files: [{ subject: 'docs/diary.txt', examples: [] }] }]
     assert.deepEqual((await compare(write('docs/state.yaml', '{}'), { ownChanges })).halting, [
       'changed:docs/state.yaml 1/1'
     ])
