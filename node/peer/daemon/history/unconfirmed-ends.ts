@@ -21,6 +21,9 @@ export interface ProblemSighting {
   peers: readonly string[]
 }
 
+const hasFault = ({ fleetProblems }: Status, peer: string, object: string | undefined): boolean =>
+  fleetProblems.some(({ kind, subject }) => kind === 'unhealthy' && subject.peer === peer && subject.object === object)
+
 export class UnconfirmedEnds {
   #firstAt: number | undefined
   /** When each peer's current incarnation was first seen. */
@@ -44,6 +47,8 @@ export class UnconfirmedEnds {
       if (isGone(host)) return false
       // The status leaves out the faults of a peer that cannot be reached, and the outage of a peer that is in its turn.
       if (host.missed) return true
+      // The warning about a crash gives way to the fault when the process crashes again.
+      if (kind === 'crashed' && hasFault(status, host.peer, object)) return true
       return host.objects[object ?? '']?.serving === false && this.#restartedAt(last, peer) > 0
     }
     if (last !== undefined || kind === 'operator-ticket') return false

@@ -103,6 +103,15 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     )
   })
 
+  it('W14: the warning about a crash is not called resolved when the process crashes again', () => {
+    status.log[0]!.standing = 'on trial'
+    other().health = { IntSet: { version: 1, restarts: 1 } }
+    poll(2)
+    other().objects['IntSet']!.crashes = 2
+    poll(10)
+    assert.deepEqual(recorded(), ['crashed began', 'crash crashed', 'unhealthy began'])
+  })
+
   it('each published crash is recorded once, also across a restart', () => {
     for (const restarts of [1, 1, 2]) {
       other().health = { IntSet: { version: 1, restarts } }
