@@ -18,6 +18,8 @@ const MAX_FILES = 500
 /** How much of this clone's history is searched, in all and for one file. */
 const MAX_SEARCHED = 10_000
 const MAX_MERGES = 50
+/** How many commits are searched for a change that was reverted later. */
+const MAX_REVERTIBLE = 200
 const KEY_DIGITS = 16
 /** A file's state is its mode and the id of its contents, or this. */
 const ABSENT = ''
@@ -31,6 +33,8 @@ const keyOf = (path: string): string => hash('sha256', path).slice(0, KEY_DIGITS
 interface Change {
   commit: string
   key: string
+  path: string
+  before: string
   state: string
 }
 
@@ -45,8 +49,10 @@ async function listChanges(top: string, lines: readonly string[]): Promise<Chang
       commit = field
       continue
     }
-    const [, mode, , id, status] = field.split(' ')
-    changes.push({ commit, key: keyOf(fields.next().value!), state: status === 'D' ? ABSENT : `${mode} ${id}` })
+    const [oldMode, mode, oldId, id, status] = field.slice(1).split(' ')
+    const path = fields.next().value!
+    const before = status === 'A' ? ABSENT : `${oldMode} ${oldId}`
+    changes.push({ commit, key: keyOf(path), path, before, state: status === 'D' ? ABSENT : `${mode} ${id}` })
   }
   return changes
 }
@@ -128,6 +134,11 @@ async function hasChangeAmongOthers(
   return false
 }
 
+async function readStates(top: string, commit: string): Promise<Map<string, string>> {
+  const tree = await listTree(top, commit)
+  return new Map([...tree].map(([path, { mode, id }]) => [keyOf(path), `${mode} ${id}`]))
+}
+
 export interface RunningCommit {
   commit: string
   recent: RecentChanges | undefined
@@ -146,8 +157,7 @@ export async function containsChanges(
 ): Promise<boolean | undefined> {
   const found = await findBase(top, running, own)
   if (found === undefined) return undefined
-  const tree = await listTree(top, found.base)
-  const before = new Map([...tree].map(([path, { mode, id }]) => [keyOf(path), `${mode} ${id}`]))
+  const before = await readStates(top, found.base)
   const since = await listCommits(top, '--reverse', `--max-count=${MAX_SEARCHED}`, `${found.base}..${own}`)
   const history = new Map<string, Set<string>>()
   for (const { key, state } of await listChanges(top, since)) getOrInsert(history, key, () => new Set()).add(state)
@@ -158,4 +168,38 @@ export async function containsChanges(
     if (!(await hasChangeAmongOthers(top, { base, theirs, ours }, running))) return false
   }
   return true
+}
+
+/**
+ * Returns a file in which `own` has taken back a change of a release, although its history contains that release. It compares the
+ * contents, because a revert may be made by hand, or be squashed with other changes.
+ * @param since a commit whose changes do not count
+ */
+export async function findRevertedFile(
+  { top }: Checkout,
+  own: string,
+  released: RunningCommit,
+  since: string | undefined
+): Promise<string | undefined> {
+  const found = await findBase(top, released, own)
+  if (found === undefined) return undefined
+  const theirs = new Map([...(await readStates(top, found.base)), ...found.files])
+  const ours = await readStates(top, own)
+  const contents = new Set(ours.values())
+  const known = since === undefined ? undefined : await resolveCommit(top, since)
+  const commits = await listCommits(
+    top,
+    `--max-count=${MAX_REVERTIBLE}`,
+    known === undefined ? own : `${known}..${own}`
+  )
+  const hasChange = async (state: string, base: string, changed: string): Promise<boolean> =>
+    state === changed || (await hasChangeAmongOthers(top, { base, theirs: changed, ours: [state] }, released))
+  for (const { key, path, before, state } of await listChanges(top, commits)) {
+    const shipped = theirs.get(key) ?? ABSENT
+    const current = ours.get(key) ?? ABSENT
+    const isMoved = current === ABSENT && contents.has(shipped)
+    if (current === shipped || isMoved) continue
+    if ((await hasChange(current, state, before)) && (await hasChange(shipped, before, state))) return path
+  }
+  return undefined
 }

@@ -16,9 +16,10 @@ import {
 } from '../../../../src/upgrade/application/application-description.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 import { decodeMarkers } from '../../../../src/upgrade/version-facts.ts'
+import { findRevertedFile } from '../../../authoring/application/contained-changes.ts'
 import { isBlob } from '../../../authoring/application/git.ts'
 import type { PromotedRelease } from '../../../authoring/application/promoted-contents.ts'
-import { type ReleaseContents, shortCommit } from '../../../authoring/application/release-contents.ts'
+import { shortCommit } from '../../../authoring/application/release-contents.ts'
 import { type ReleaseFile, readWhole } from '../../../authoring/application/release-files.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
 import { findApplication } from '../../../authoring/pack/programs/programs.ts'
@@ -44,7 +45,7 @@ export async function checkPromotion(
   terms: PromotionTerms
 ): Promise<string[]> {
   const isMeant = terms.isNamed || release.isUnchanged
-  const unchecked = isMeant ? [] : await checkCheckout(promoted, release.contents, terms)
+  const unchecked = isMeant ? [] : await checkCheckout(promoted, release, terms)
   return [...unchecked, ...checkSettings(promoted, release, terms)]
 }
 
@@ -59,7 +60,7 @@ function findShipped(files: readonly ReleaseFile[], id: string): Uint8Array | un
  */
 async function checkCheckout(
   { history, origin, record: { commit, recent, hasUncommitted, isChangedByBuild } }: PromotedRelease,
-  { checkout, files }: Pick<ReleaseContents, 'checkout' | 'files'>,
+  { contents: { checkout, files }, history: own, restored }: Release,
   { name, retest, flags }: PromotionTerms
 ): Promise<string[]> {
   const what = `version ${origin.version} of the fleet ${name}`
@@ -75,11 +76,19 @@ async function checkCheckout(
   if (head === undefined) return [`${unchecked}, because this directory has no commit`]
   const released = { commit, recent, findShipped: async (id: string) => findShipped(files, id) }
   const ancestry = await history.compareCommit(checkout!, head.hash, released)
-  if (ancestry === 'descends') return []
+  const described = `${what} (${origin.entry.content.description})`
+  if (ancestry === 'descends') {
+    // The promotion does not bring what this fleet has already.
+    const running = restored && (await own.recordOf(restored))?.commit
+    const file = await findRevertedFile(checkout!, head.hash, released, running ?? undefined)
+    if (file === undefined) return []
+    const problem = `${described} has a change of ${file} that the checked-out commit ${shortCommit(head.hash)} has reverted`
+    throw new Refusal('CheckFailed', problem, { fix: [instead, anyway] })
+  }
   if (ancestry === 'shallow') return [`${unchecked}, because this clone is shallow`]
 
   const update = option('repair', 'if they have been merged', step('update the checkout', system`git pull`))
-  const problem = `${what} (${origin.entry.content.description}) has changes that the checked-out commit ${shortCommit(head.hash)} lacks`
+  const problem = `${described} has changes that the checked-out commit ${shortCommit(head.hash)} lacks`
   throw new Refusal('CheckFailed', problem, { fix: [update, instead, anyway] })
 }
 

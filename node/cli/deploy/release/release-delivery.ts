@@ -34,6 +34,7 @@ import {
 } from '../deploy-delivery.ts'
 import { describeResending } from '../deploy-report.ts'
 import { announceMigrationWait } from './migration-notice.ts'
+import { routeCorrections } from './promotion-advice.ts'
 import type { RebuiltRelease } from './rebuilt-release.ts'
 import type { ReleaseReport } from './release-output.ts'
 
@@ -139,7 +140,7 @@ export class ReleaseDelivery {
   }
 
   #openDelivery(file: string): Delivery {
-    const { definition, service } = this.#release
+    const { definition, service, contents } = this.#release
     const source = service.path
     return new Delivery(this.#steps, {
       version: definition.version,
@@ -148,7 +149,7 @@ export class ReleaseDelivery {
       offersAcceptance: true,
       rollbackFile: this.#keptFile.replace(/upgrade$/, 'undo.upgrade'),
       source,
-      correction: adviseCorrection(source),
+      correction: routeCorrections(adviseCorrection(source), contents.promotion?.retest),
       trust: this.#fleet.trust,
       report: this.#report
     })

@@ -8,12 +8,15 @@ import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { BuildOutput } from '../../../authoring/application/build-command.ts'
 import type { FleetUpgrades } from '../../../authoring/application/release-history.ts'
 import type { Release } from '../../../authoring/application/release-plan.ts'
+import type { Review, WaitResult } from '../../../peer/status/rollout/outcome.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
 import type { Steps } from '../../fleet/steps.ts'
+import type { WaitOptions } from '../../monitoring/wait.ts'
 import type { DeployOptions } from '../deploy-delivery.ts'
 import { DeployReport } from '../deploy-report.ts'
 import { adviseOnNewClients, hostKindOf } from '../missing-listeners.ts'
 import type { PromotionSource } from './promotion.ts'
+import { routeCorrections } from './promotion-advice.ts'
 
 /**
  * The output of a release until its version is defined, which covers the checks of the hosts and the build. It remembers its
@@ -80,6 +83,13 @@ export class ReleaseReport extends DeployReport {
     this.#steps = steps
     this.#release = release
     this.#fleet = fleet
+  }
+
+  override wait(version: number, given: Omit<WaitOptions, 'interval'>, review?: Review): Promise<Answer<WaitResult>> {
+    return super.wait(version, given, (forecast, status, isLast) => {
+      const reviewed = review?.(forecast, status, isLast) ?? forecast
+      return { ...reviewed, remedy: routeCorrections(reviewed.remedy, this.#release.contents.promotion?.retest) }
+    })
   }
 
   /** @param running the version that already has the contents of the release */

@@ -12,11 +12,12 @@ import { planRelease, type Release } from '../../../../../node/authoring/applica
 import { readServiceFile, SERVICE_FILE } from '../../../../../node/authoring/application/service-file.ts'
 import { findApplication } from '../../../../../node/authoring/pack/programs/programs.ts'
 import { chooseGood, chooseOrigin, findMissedBreak } from '../../../../../node/cli/deploy/release/promotion.ts'
+import { routeCorrections } from '../../../../../node/cli/deploy/release/promotion-advice.ts'
 import { checkPromotion } from '../../../../../node/cli/deploy/release/promotion-checks.ts'
 import { createArchive } from '../../../../../node/peer/bundles/archive.ts'
 import { RECORD_FILE } from '../../../../../node/peer/bundles/release-record.ts'
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'
-import { step } from '../../../../../src/remedy.ts'
+import { advise, commandsOf, type RemedyCommand, step, upstart } from '../../../../../src/remedy.ts'
 import {
   DESCRIPTION_FILE,
   describeApplication,
@@ -217,6 +218,45 @@ describe('the promotion of a release', function () {
     assert.match((await promote(shallow)).notes.join(), /could not be checked.*clone is shallow/)
     rmSync(shallow.path('.git'), { recursive: true })
     assert.match((await promote(shallow)).notes.join(), /could not be checked.*directory has no commit/)
+  })
+
+  it('U43: refuses a change that the checkout has reverted, also by hand, unless its version is named', async () => {
+    await production.deploy(app)
+    app.commit('a mistake', { 'server.js': page('new', 'old') })
+    await staging.deploy(app)
+    app.commit('other work', { 'server.js': page('new', 'new') })
+    assert.deepEqual((await promote()).notes, [])
+    app.commit('take it back', { 'server.js': page('old', 'new') })
+    await assert.rejects(promote(), { name: 'CheckFailed', problem: /a change of server\.js .* has reverted/ })
+    assert.deepEqual((await promote(app, 1)).notes, [])
+  })
+
+  it('U43: refuses a branch that was squashed and then reverted, also in a clone that lacks it', async () => {
+    await stageBranch({ 'idea.js': 'new' })
+    app.git('merge', '--quiet', '--squash', 'idea')
+    app.commit('squashed')
+    app.git('revert', '--no-edit', 'HEAD')
+    for (const checkout of [app, clone()]) await assert.rejects(promote(checkout), { problem: /idea\.js .* reverted/ })
+  })
+
+  it('U43: takes neither a moved file, nor a change that this fleet already has, for a reverted change', async () => {
+    app.commit('an old change', { 'server.js': page('new', 'old') })
+    await production.deploy(app)
+    app.commit('a new file', { 'new.js': 'new' })
+    await staging.deploy(app)
+    app.git('mv', 'new.js', 'moved.js')
+    app.commit('later work', { 'server.js': page('old', 'old') })
+    assert.deepEqual((await promote()).notes, [])
+  })
+
+  it('U43: a correction goes through the other fleet, and another canary does not', () => {
+    const retest = [step('stage', upstart`deploy --context s`), step('promote', upstart`deploy --from s`)]
+    const route = (command: RemedyCommand) => routeCorrections(advise('replace', 'correct it', command), retest)
+    assert.deepEqual(route(upstart`deploy --migrate-without b`).flatMap(commandsOf), [
+      'upstart deploy --context s',
+      'upstart deploy --migrate-without b'
+    ])
+    assert.deepEqual(route(upstart`deploy --canary b`).flatMap(commandsOf), ['upstart deploy --canary b'])
   })
 
   it('U43: refuses a service file that lacks a volume or has another command, even if the version is named', async () => {
