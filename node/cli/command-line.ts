@@ -57,7 +57,7 @@ function createProgram(init: ProgramInit, plain: Terminal, words: readonly strin
     .exitOverride()
     // Commander's error output is suppressed, because `run` prints all errors in one format.
     .configureOutput({ writeOut: (text) => plain.out(text), writeErr: () => undefined })
-  const scope = new CommandScope(program, (): boolean => selection.context !== undefined)
+  const scope = new CommandScope(program, (): FleetSelection['context'] => selection.context)
   const terminal = scope.wrap(plain, () => program.getOptionValue('json') === true)
   program.hook('preAction', async (_, command) => {
     scope.selection = await readSelection(program, command)

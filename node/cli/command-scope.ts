@@ -12,6 +12,7 @@ import { quoteWords } from '../../src/shell-words.ts'
 import type { NamedService } from './applications/service-files.ts'
 import { commandsOf, definitionOf } from './command.ts'
 import { jsonLine, type Terminal } from './command-output.ts'
+import type { FleetContext } from './context/context-file.ts'
 import { CONTEXT_FILE, findUpwards, takesRoot } from './fleet-selection.ts'
 import { findConfigurationFile } from './host-defaults.ts'
 import { AskedHostOption, hasOption } from './options.ts'
@@ -26,7 +27,9 @@ export interface Selection {
 }
 
 /** Where a printed command is to be run. `its host` is the host of the peer that the output is about. */
-type Place = 'operator' | 'its host' | 'named host'
+type Place = 'operator' | 'its host' | { host: string | undefined }
+
+type Context = Pick<FleetContext, 'isPractice' | 'hosts' | 'pathOf'>
 
 const SELECTING_FLAGS = ['--context', '--root', '--peer', '--ticket', '--identity', '--data', '--from']
 /** These decide the fleet or the peer. The other flags only say how to reach it. */
@@ -35,7 +38,7 @@ const DECIDING_FLAGS = ['--context', '--root', '--data']
 const COMMAND_NAME = /(?:(?<![\w./-])|(?<=\[\d+m))upstart\s+([a-z][a-z-]*)(\s+[a-z][a-z-]*)?/g
 const COMMAND_END = /["`;()\p{Cc}]|[,.] | -- /u
 /** How `describeSteps` begins a step on a host, up to its command. */
-const HOST_STEP = /on\s+(?:(its)\s+host|the\s+host\s+of\s+\S+),(?:(?!\bthen\b)[^;:])*:?\s*$/
+const HOST_STEP = /on\s+(?:(its)\s+host|the\s+host\s+of\s+(\S+)),(?:(?!\bthen\b)[^;:])*:?\s*$/
 const MAX_STEP_LENGTH = 300
 /** These commands change nothing, and are advised both for the operator's machine and for a host. */
 const INSPECTIONS = ['doctor', 'logs']
@@ -114,27 +117,30 @@ export async function readSelection(program: Command, command: Command): Promise
 /** Adds a selection to the commands in text and in JSON. It changes nothing until it has one, or if that one is the default. */
 export class CommandScope {
   readonly #program: Command
-  readonly #hasContext: () => boolean
+  readonly #readContext: () => Context | undefined
   selection: Selection = { flags: new Map(), isOnHost: false }
 
-  /** @param hasContext whether a context file describes the selected fleet */
-  constructor(program: Command, hasContext: () => boolean) {
+  /** @param readContext returns the context file of the selected fleet, if it has one */
+  constructor(program: Command, readContext: () => Context | undefined) {
     this.#program = program
-    this.#hasContext = hasContext
+    this.#readContext = readContext
   }
 
   get #isDefault(): boolean {
+    if (this.#readContext()?.isPractice === true) return false
     return this.selection.flags.size === 0 && this.selection.service === undefined
   }
 
   /** Returns a terminal whose output has the selection. @param isJson whether each write to stdout is a line of JSON */
   wrap(terminal: Terminal, isJson: () => boolean): Terminal {
     const { progress, ask } = terminal
-    const scopeOutput = (text: string): string =>
-      isJson() ? jsonLine(this.scopeJson(JSON.parse(text))) : this.scopeText(text)
+    const scopeOutput = (text: string): string => {
+      if (!text.includes('upstart') || this.#isDefault) return text
+      return isJson() ? jsonLine(this.scopeJson(JSON.parse(text))) : this.scopeText(text)
+    }
     return {
       ...terminal,
-      out: (text) => terminal.out(this.#isDefault || typeof text !== 'string' ? text : scopeOutput(text)),
+      out: (text) => terminal.out(typeof text === 'string' ? scopeOutput(text) : text),
       error: (text) => terminal.error(this.scopeText(text)),
       scopeText: (text) => this.scopeText(text),
       ...(progress && { progress: (text, share) => progress.call(terminal, this.scopeText(text), share) }),
@@ -163,7 +169,7 @@ export class CommandScope {
     if (Array.isArray(value)) return value.map((one) => this.scopeJson(one, place))
     if (typeof value !== 'object' || value === null) return value
     const step = value as { place?: { at?: string; name?: string | null } | null }
-    const own = step.place?.at !== 'host' ? place : step.place.name === null ? 'its host' : 'named host'
+    const own = step.place?.at !== 'host' ? place : step.place.name === null ? 'its host' : { host: step.place.name }
     const scopeField = (key: string, field: unknown): unknown => {
       if (key === 'argv' && Array.isArray(field)) return this.#scopeArguments(field, own)
       return QUOTING_FIELDS.includes(key) ? field : this.scopeJson(field, own)
@@ -190,15 +196,25 @@ export class CommandScope {
     const isLocal = definitionOf(command)!.isLocal === true && !hasOption(command, '--host')
     const needsHost = place === 'its host' || isLocal || has('--data')
     // The paths of this machine mean nothing on a host, where the peer's configuration selects the fleet.
-    if (has('--help') || place === 'named host' || (needsHost && !this.selection.isOnHost)) return []
+    if (has('--help')) return []
+    if (typeof place === 'object') return has('--data') ? [] : this.#locateData(command, place.host)
+    if (needsHost && !this.selection.isOnHost) return []
     // Such a command is for another fleet, as in the advice of `deploy --from`.
     if (has('--context')) return []
     const flags = new Map(this.selection.flags)
     // A command without `--root` would otherwise reach the hosts of the context file, which is of another fleet.
-    if (flags.has('--root') && !takesRoot(command) && !this.#hasContext()) flags.set('--context', ['none'])
+    if (flags.has('--root') && !takesRoot(command) && this.#readContext() === undefined)
+      flags.set('--context', ['none'])
     const added = [...flags].filter(([flag]) => !has(flag) && isAccepted(command, flag, has, words))
     const service = has('--service') ? [] : this.#nameService(command, words)
     return [...service, ...added.flatMap(([flag, values]) => values.flatMap((value) => [flag, value]))]
+  }
+
+  /** The peers of a practice fleet share this machine, and no configuration file there names a data directory. */
+  #locateData(command: Command, host: string | undefined): string[] {
+    const context = this.#readContext()
+    if (context?.isPractice !== true || !takesData(command)) return []
+    return context.hosts.filter(({ name }) => name === host).flatMap(({ name }) => ['--data', context.pathOf(name)])
   }
 
   #nameService(command: Command, words: readonly string[]): string[] {
@@ -211,6 +227,9 @@ export class CommandScope {
     return name === 'undo' ? [service.name] : []
   }
 }
+
+const takesData = ({ options }: Command): boolean =>
+  options.some(({ long, envVar }) => long === '--data' && envVar !== undefined)
 
 const hasArgument = ([first]: readonly string[]): boolean => first !== undefined && !first.startsWith('-')
 
@@ -233,9 +252,11 @@ function isAccepted(command: Command, flag: string, has: (flag: string) => boole
  */
 function findPlace(command: Command, before: string, after: string): Place {
   const isInspection = INSPECTIONS.includes(command.name())
-  if (!isInspection && definitionOf(command)!.isLocal !== true) return 'operator'
-  if (/^"\s+on\s+that\s+host/.test(after)) return 'named host'
+  const needsData = command.options.some(({ long, mandatory }) => long === '--data' && mandatory)
+  const isLocal = needsData || definitionOf(command)!.isLocal === true
+  if (!isInspection && !isLocal) return 'operator'
+  if (/^"\s+on\s+that\s+host/.test(after)) return { host: undefined }
   const lead = HOST_STEP.exec(before)
   if (lead === null) return 'operator'
-  return lead[1] === undefined ? 'named host' : 'its host'
+  return lead[1] === undefined ? { host: lead[2] } : 'its host'
 }

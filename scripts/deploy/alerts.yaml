@@ -58,8 +58,7 @@ groups:
         annotations:
           summary: 'Peers failed to install a new version'
           description: >-
-            These peers serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or run
-            upstart abort VERSION to stop the upgrade on all peers.
+            These peers serve the old version. upstart status shows the reason, and what to do.
 
       - alert: UpstartLongMigration
         expr: max by (job) (upstart_problems{kind="long-migration"}) > 0

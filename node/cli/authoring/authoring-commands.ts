@@ -112,7 +112,7 @@ export const undoCommand = defineCommand<UndoOptions>({
       .option('--restore-data', 'also return to the data that the hosts have kept from before the release')
       .option(
         '--force',
-        'roll back although the old code has failed on the current data or schema, or is faulty or withdrawn'
+        'roll back although the old code has failed on the current data or schema, is faulty or withdrawn, or calls a removed service'
       )
       .option('--yes', 'with --restore-data: give up the later writes without asking')
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),

@@ -20,6 +20,7 @@ import type { FoundRollback } from '../../peer/bundles/rollback-code.ts'
 import { openUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
 import { readKind } from '../../peer/status/applications/logged-kind.ts'
 import { adviseOnLostRollback } from '../../peer/status/remedies/lost-code.ts'
+import { findRemovedCallee } from '../../peer/status/remedies/removed-callees.ts'
 import { nameRelease } from '../../peer/status/remedies/rollback-choice.ts'
 import { forbidRollback, listRefusingGroups } from '../../peer/status/remedies/server-rollback.ts'
 import {
@@ -113,7 +114,7 @@ export function findNewestVersion(status: Status, name: string | undefined): Log
   const { version } = undone
   if (isRemoved(undone) || findRemovedName(status, name === undefined ? [] : [name]))
     throw new Refusal('UnknownClass', `${name ?? namesOf(undone)} has been removed, so there is nothing to roll back`, {
-      fix: advise('roll-back', 'to roll back another service, name it', upstart`undo SERVICE`)
+      fix: advise('inspect', 'see which services the fleet has', upstart`status`)
     })
   if (version === 1)
     throw new UsageRefusal('NoRollback', 'version 1 cannot be rolled back, because there is no earlier version', {
@@ -131,6 +132,18 @@ function checkReversible(status: Status, undone: LoggedUpgrade): void {
       replaceVersion(status, undone.version, 'to keep the current data'),
       option('repair', 'otherwise', step('restore a backup'))
     ]
+  })
+}
+
+/** @throws Refusal if the restored code would call a service that no longer exists */
+export function checkCallees(status: Status, undone: LoggedUpgrade, { classes }: Manifest): void {
+  const kept = classes.filter(({ to }) => findRemovedName(status, [to]) === undefined)
+  const callers = kept.map(({ to, interface: { calls } }) => ({ name: to, calls }))
+  const cause = findRemovedCallee(status, callers)
+  if (cause === undefined) return
+  const force = step('roll back', upstart`undo ${undone.classes[0]!.name} --force`)
+  throw new UsageRefusal('NoRollback', `version ${undone.version} cannot be undone: the earlier code of ${cause}`, {
+    fix: [replaceVersion(status, undone.version, 'if it is faulty'), option('force', 'if those calls may fail', force)]
   })
 }
 
@@ -366,6 +379,7 @@ export async function undo(
     const planned = await planUndo(session, status, found, upgrade, { ...options, name })
     if (planned === undefined) return answerUnchanged(status, undone)
     const { manifest, outlook } = planned
+    if (options.force !== true) checkCallees(status, undone, manifest)
     const isUnattended = options.undoOnFailure === true
     const objection = isUnattended ? objectToUnattended(status, undone, outlook) : undefined
     if (objection !== undefined) throw objection

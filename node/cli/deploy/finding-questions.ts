@@ -10,6 +10,8 @@ import {
   isAboutRollback,
   listHalting,
   listOpenFindings,
+  mayHang,
+  OUTAGE_WARNING,
   warnOfOldCode
 } from '../../peer/status/report/rehearsal-status.ts'
 import type { Status } from '../../peer/status/report/status.ts'
@@ -57,6 +59,7 @@ export async function askAboutFindings(
     const warning = others.some(isAboutRollback)
       ? [`if you install it, ${describeLostRollback(findLogged(status, version))}`]
       : []
+    if (others.some(mayHang)) warning.push(`if you install it, ${OUTAGE_WARNING}`)
     const oldCode = warnOfOldCode(status, version)
     if (oldCode !== undefined) warning.push(`if you install it, ${oldCode}`, formatRemedy(offerHasten(version)))
     const answer = await ask(

@@ -1,13 +1,13 @@
 /** The parts of the output of `deploy` that concern the rehearsals on peers. */
 
 import { formatCount, formatSome } from '../../../src/format.ts'
-import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
 import { mayMigrate } from '../../../src/upgrade/application/application-paths.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
+import { offerDiscard, peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
 import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
 import {
   countUnlisted,
@@ -47,20 +47,17 @@ export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }
     const needed = Math.max(...short.map((one) => one.rehearsalNeedsMib![object]!)).toLocaleString('en')
     const hasMigration = application ? mayMigrate(application) : [{ transform }, ...ways].some((way) => way.transform)
     const effect = hasMigration ? 'halts the roll-out until you decide' : 'upgrades without a rehearsal'
-    return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there${offerDiscard(short, object)}`
+    return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there${describeDiscards({ peers }, short, object)}`
   })
 }
 
 /** The newest kept state and the data that was given up make way only on the operator's command. */
-function offerDiscard(hosts: readonly PeerStatus[], object: string): string {
-  const has = (field: 'previousStates' | 'givenUpStates'): boolean =>
-    hosts.some((host) => host[field]?.some((one) => one.object === object))
-  const commands = [
-    ...(has('previousStates') ? [upstart`discard ${object}`] : []),
-    ...(has('givenUpStates') ? [upstart`discard ${object} --given-up`] : [])
-  ]
-  if (commands.length === 0) return ''
-  return `. If you no longer need its earlier data, run ${commands.map((one) => `"${formatCommand(one)}"`).join(' or ')} there`
+function describeDiscards(status: Pick<Status, 'peers'>, hosts: readonly PeerStatus[], object: string): string {
+  const describe = (field: 'previousStates' | 'givenUpStates', data: 'earlier' | 'given up'): string => {
+    const keeping = hosts.filter((host) => host[field]?.some((one) => one.object === object)).map(({ peer }) => peer)
+    return keeping.length === 0 ? '' : `; ${formatOption(offerDiscard(status, keeping, object, data))}`
+  }
+  return describe('previousStates', 'earlier') + describe('givenUpStates', 'given up')
 }
 
 /** Lists the findings of a rehearsal. A result that 0.3.0 has stored has only their texts. */

@@ -8,9 +8,12 @@ import { describePauseEnd, describePauseScope } from '../../../src/statements/de
 import { wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { NO_NAMES, signersText } from '../../peer/keys/key-names.ts'
 import { isBeyondLoopback } from '../../peer/network/address-strings.ts'
-import { describeEvictions, describeGivenUpStates } from '../../peer/status/applications/kept-copies.ts'
+import {
+  describeEvictions,
+  describeGivenUpStates,
+  describePreviousStates
+} from '../../peer/status/applications/kept-copies.ts'
 import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
-import { describePreviousStates } from '../../peer/status/report/rehearsal-status.ts'
 import { byUrgency } from '../../peer/status/report/service-summary.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../peer/status/report/status.ts'
 import type { ObjectTally, Tally } from '../../peer/status/rollout/rollout-timeline.ts'

@@ -8,6 +8,7 @@ import { type Remedy, usualOptions } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { type KeyNames, NO_NAMES } from '../../peer/keys/key-names.ts'
+import { describeHangs } from '../../peer/status/health/fleet-health.ts'
 import { describeProgress, findUnlisted, verdictOf } from '../../peer/status/health/headline.ts'
 import { remedyForPause } from '../../peer/status/remedies/remedies.ts'
 import { areOffAsAllowed, isOffAsAllowed } from '../../peer/status/report/absent-hosts.ts'
@@ -33,6 +34,8 @@ export interface StatusLayout {
   all?: boolean | undefined
   verbose?: boolean | undefined
   names?: KeyNames
+  /** The lines of the error behind a problem, by the key of that problem. */
+  errors?: ReadonlyMap<string, readonly string[]> | undefined
 }
 
 const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
@@ -77,13 +80,19 @@ function removedLines(status: Status): string[] {
   return names.length === 0 ? [] : [`removed: ${names.join(', ')}`]
 }
 
-function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES }: StatusLayout): string[] {
+function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES, errors }: StatusLayout): string[] {
   const { concerns, pauses } = status
   const labelled = (label: string, text: string): string =>
     wrappedTable([[label, text]], columns).replace(`${label} `, label)
-  const block = (mark: string, { text, cause }: Pick<Concern, 'text' | 'cause'>, remedy: Remedy): string[] => [
+  const block = (
+    mark: string,
+    { text, cause }: Pick<Concern, 'text' | 'cause'>,
+    remedy: Remedy,
+    keys: readonly string[] = []
+  ): string[] => [
     labelled(mark, text),
     ...(cause === null ? [] : [wrapped(`${INDENT}cause: ${cause}`, columns)]),
+    ...keys.flatMap((key) => errors?.get(key) ?? []).map((line) => wrapped(INDENT + line, columns)),
     ...remedyLines(verbose === true ? remedy : usualOptions(remedy), columns, `${INDENT}fix: `),
     ...(verbose !== true && usualOptions(remedy).length < remedy.length
       ? [`${INDENT}--verbose lists every option`]
@@ -94,7 +103,7 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
   const others = concerns.filter(({ kind }) => kind !== 'pause')
   const shown = verbose === true ? others : others.slice(0, MAX_CONCERNS)
   return [
-    ...shown.flatMap((one) => block(MARKS[one.grade], one.heading, one.remedy)),
+    ...shown.flatMap((one) => block(MARKS[one.grade], one.heading, one.remedy, one.keys)),
     ...(unlisted === undefined ? [] : block(MARKS.asks, unlisted, unlisted.remedy)),
     ...(others.length > shown.length ? [`… and ${others.length - shown.length} more; --verbose lists them`] : []),
     ...pauses.flatMap((one) => [
@@ -103,9 +112,12 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
       ...remedyLines(remedyForPause(one), columns, `${INDENT}fix: `)
     ]),
     ...status.unobserved.flatMap((one) => [labelled('?   ', one.text), ...remedyLines(one.remedy, columns, INDENT)]),
-    ...[...describeTurns(status), ...describeRebootNeeds(status), ...describePatches(status)].map((line) =>
-      wrapped(line, columns)
-    )
+    ...[
+      ...describeTurns(status),
+      ...describeHangs(status),
+      ...describeRebootNeeds(status),
+      ...describePatches(status)
+    ].map((line) => wrapped(line, columns))
   ]
 }
 

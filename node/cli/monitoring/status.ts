@@ -1,5 +1,6 @@
 /** Commands that show the state of a fleet: `status`, `history`, `explain` and `wait`. */
 
+import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
@@ -15,10 +16,11 @@ import { type KeyNames, keyNamesFor, signersText } from '../../peer/keys/key-nam
 import { listReturnable } from '../../peer/status/remedies/rollback-choice.ts'
 import type { AcceptedFindings, HistoryItem, ReceivedDirective } from '../../peer/status/report/history.ts'
 import { findLogged } from '../../peer/status/report/logged-versions.ts'
+import { listHalting } from '../../peer/status/report/rehearsal-status.ts'
 import { formatStanding, withStandings } from '../../peer/status/report/service-summary.ts'
 import type { Status } from '../../peer/status/report/status.ts'
 import { listNewestInUse } from '../../peer/status/rollout/upgrade-end.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, type Invocation } from '../command.ts'
 import {
   type Answer,
   Exit,
@@ -64,12 +66,35 @@ interface StatusOptions extends ConnectionOptions {
   json?: boolean
 }
 
-async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
+async function status(invocation: Invocation, options: StatusOptions): Promise<Answer> {
+  const { connect, terminal } = invocation
   const source = options.json === true ? connect : withAbridgedStatus(connect)
   if (options.watch) return watch(source, terminal, options)
   const found = await fetchStatus(source, options)
   const layout = { ...options, columns: statusColumns(terminal, options), names: await keyNamesFor(options) }
-  return withNotes({ json: { ...found }, text: statusText(found, layout) }, describeOldRelease(found))
+  const errors = options.json === true ? undefined : await quoteRehearsals(invocation, options, found)
+  return withNotes({ json: { ...found }, text: statusText(found, { ...layout, errors }) }, describeOldRelease(found))
+}
+
+/** The error of a rehearsal may quote users' data, so no status has it. The holder of an operator key asks the peer for it. */
+async function quoteRehearsals(
+  invocation: Invocation,
+  options: StatusOptions,
+  found: Status
+): Promise<StatusLayout['errors']> {
+  const halts = found.fleetProblems.filter(({ kind }) => kind === 'rehearsal-finding')
+  if (halts.length === 0 || !invocation.context?.keysOf('operator').some((key) => existsSync(key))) return undefined
+  const [{ Steps }, { quoteRehearsal }] = await Promise.all([
+    import('../fleet/steps.ts'),
+    import('../deploy/deploy-halt.ts')
+  ])
+  const steps = new Steps(invocation, options)
+  const errors = new Map<string, string[]>()
+  for (const { key, subject } of halts) {
+    const reachable = listHalting(found, subject.version!).find(({ peer }) => !peer.missed)
+    if (reachable !== undefined) errors.set(key, await quoteRehearsal(steps, found, reachable))
+  }
+  return errors
 }
 
 /** A peer that is too old cannot report that itself. */
@@ -248,7 +273,7 @@ export const statusCommand = defineCommand<StatusOptions>({
       .option('-a, --all', 'list every service of every peer; without it, similar rows of a long table are collapsed')
       .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
       .addOption(intervalOption('polling interval of --watch')),
-  run: (options, _, { connect, terminal }) => status(connect, terminal, options)
+  run: (options, _, invocation) => status(invocation, options)
 })
 
 export const historyCommand = defineCommand<ConnectionOptions & { last: number }>({

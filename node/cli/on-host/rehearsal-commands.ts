@@ -23,7 +23,7 @@ export interface FindingsOptions extends Partial<ConnectionOptions>, SigningOpti
 }
 
 const FIX = "specify a peer's data directory, and run the command as root or as the account that the peer runs as"
-const NONE = `the peer is not running, or has not rehearsed since it started; "${formatCommand(upstart`retry VERSION`)}" repeats a rehearsal that has halted a version`
+const NONE = `the peer is not running, or has not rehearsed since it started; "${formatCommand(upstart`status`)}" shows how to repeat a rehearsal that has halted a version`
 
 export const checkDirectory = (data: string): Promise<void> =>
   access(storeFile(data)).catch(unreadable(storeFile(data), FIX))

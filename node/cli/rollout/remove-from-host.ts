@@ -1,7 +1,8 @@
 /** Implements `remove --host`, which ends a service on one peer and keeps its data there (SPEC S67). It cannot be withdrawn. */
 
 import { Refusal } from '../../../src/errors.ts'
-import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { offerDiscard } from '../../peer/status/remedies/peer-remedies.ts'
 import { isMisplacedOn, nameIn, runsInPlace } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
@@ -52,10 +53,12 @@ export async function removeFromHost(
 ): Promise<Answer> {
   let object = name
   let peer = host
+  let discard: Remedy = []
   const answer = await makeStatement(connect, options, async (ask) => {
     object = findObject(await ask(), name)
     peer = await findPeer(host, ask)
     checkHostRemoval(await ask(), object, peer, options.force === true)
+    discard = [offerDiscard(await ask(), [peer], object, 'all')]
     return { what: 'remove-from', role: 'operator', object, peer }
   })
   const json = { ...answer.json, object }
@@ -65,7 +68,7 @@ export async function removeFromHost(
   )
   const isDone = outcome === 'done'
   const remedy = isDone
-    ? advise('repair', 'its data stays until you delete it on that host', upstart`discard ${object} --data DIR`)
+    ? discard
     : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object} --host ${host}`)
   return {
     json: { ...json, outcome, pending: isDone ? [] : [peer], remedy },

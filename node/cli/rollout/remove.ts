@@ -3,7 +3,10 @@
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
-import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { offerDiscard } from '../../peer/status/remedies/peer-remedies.ts'
+import { listRestoredClasses } from '../../peer/status/remedies/removed-callees.ts'
+import { findMembers } from '../../peer/status/remedies/server-rollback.ts'
 import { findNewestOf } from '../../peer/status/remedies/version-remedies.ts'
 import { isGone, namesIn } from '../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../peer/status/report/status.ts'
@@ -113,6 +116,20 @@ export function checkRemoval(status: Status, object: string, isForced: boolean):
   })
 }
 
+/** Names the rollbacks that would restore a caller, and that `undo` therefore refuses after the removal. */
+export function listLostRollbacks(status: Status, object: string): string[] {
+  const names = listNames(status, object)
+  return status.log.flatMap((upgrade) =>
+    listRestoredClasses(status, upgrade)
+      .filter((one) => one.object !== object && findNewestOf(status, one.object) === upgrade)
+      .filter(({ calls }) => names.some((name) => name in calls))
+      .map(
+        ({ name }) =>
+          `version ${upgrade.version} can no longer be undone, because the earlier code of ${name} calls ${object}`
+      )
+  )
+}
+
 /** Lists what the checks cannot see, and what stays behind. */
 function listCaveats(status: Status, object: string): string[] {
   const running = listPresent(status).map(({ objects }) => objects[object]?.version)
@@ -160,13 +177,17 @@ export async function remove(
   terminal: Terminal
 ): Promise<Answer> {
   let object = name
+  let discard: Remedy = []
   const answer = await makeStatement(connect, options, async (ask, { note }) => {
     const status = await ask()
     object = findObject(status, name)
+    // Once a service is removed, the status no longer says which peers had it.
+    const hosts = findMembers(status, object)
+    discard = [offerDiscard(status, idsOf(hosts.length > 0 ? hosts : listPresent(status)), object, 'all')]
     if (status.directives?.some((one) => one.object === object) !== true) {
       for (const text of checkRemoval(status, object, options.force === true))
         note(`the removal is forced, although ${text}`)
-      for (const text of listCaveats(status, object)) note(text)
+      for (const text of [...listLostRollbacks(status, object), ...listCaveats(status, object)]) note(text)
     }
     return { what: 'remove', role: 'operator', object }
   })
@@ -177,7 +198,7 @@ export async function remove(
   )
   const remedy =
     outcome === 'done'
-      ? advise('repair', 'its data stays until you delete it on each host', upstart`discard ${object} --data DIR`)
+      ? discard
       : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object}`)
   return {
     json: { ...json, outcome, pending, remedy },

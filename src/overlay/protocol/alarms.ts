@@ -23,6 +23,8 @@ interface AlarmRow {
 
 const onHost = (text: string) => (): Remedy => advise('repair', text, null, ITS_HOST)
 const checkDisk = (): Remedy => advise('inspect', 'check the disk', upstart`doctor`, ITS_HOST)
+/** The right step depends on the state of the whole fleet, which an alarm does not know. */
+const seeStatus = (): Remedy => advise('inspect', 'see what to do', upstart`status`)
 const discard = (version: number | string) =>
   step('discard the state of the adapter, and start it again', upstart`retry ${version} --discard-future`)
 
@@ -36,10 +38,7 @@ export function renewRoot(version?: number): Remedy {
 const OWN_ALARMS = {
   UpgradeFailed: {
     meaning: 'A service rolled back, and its old version is serving. The peer does not retry the upgrade by itself.',
-    remedy: ({ version }) => [
-      option('retry', 'if the cause is fixed', step('try again', upstart`retry ${version}`)),
-      option('abort', 'if the version is faulty', step('stop it on all peers', upstart`abort ${version}`))
-    ]
+    remedy: seeStatus
   },
   UpgradePostponed: {
     meaning: 'The host cannot install the upgrade now, usually for lack of disk space. The old version keeps serving.',
@@ -82,10 +81,7 @@ const OWN_ALARMS = {
   },
   ObjectFailing: {
     meaning: 'A service crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
-    remedy: ({ object }) => [
-      ...advise('inspect', 'see its last output', upstart`logs ${object} --no-follow`, ITS_HOST),
-      option('roll-back', 'if the version is faulty', step('roll back', upstart`undo ${object}`))
-    ]
+    remedy: seeStatus
   },
   SimulationFailed: {
     meaning:
@@ -188,7 +184,7 @@ const toSentences = (remedy: Remedy): string =>
   remedy
     .map((one) =>
       describeSteps(one)
-        .map(({ words, command }) => (command === null ? words : `${words}: \`${formatCommand(command)}\``))
+        .map(({ words, command }) => (command === null ? words : `${words}\`${formatCommand(command)}\``))
         .join('; ')
     )
     .map((text) => `${text[0]!.toUpperCase()}${text.slice(1)}.`)
@@ -206,9 +202,12 @@ export function remedyForAlarm(name: string, { object, version }: AlarmSubject):
   return Object.values(BLANKS).some((blank) => words?.includes(blank)) ? undefined : remedy
 }
 
-/** Returns undefined for an alarm that only a later release knows. */
-export const meaningOf = (name: string): AlarmMeaning | undefined =>
-  ALARMS[name] ?? (REFUSALS as Readonly<Record<string, ErrorMeaning>>)[name]
+/** Returns undefined for an alarm that only a later release knows. Unlike the manual, the fix has no blanks. */
+export function meaningOf(name: string): AlarmMeaning | undefined {
+  const row = ROWS.get(name)
+  if (row === undefined) return (REFUSALS as Readonly<Record<string, ErrorMeaning>>)[name]
+  return { meaning: row.meaning, fix: toSentences(remedyForAlarm(name, {}) ?? seeStatus()) }
+}
 
 /** Returns the name of a known alarm with the first sentence of its meaning. Both are constants, so they hold no users' data. */
 export function summarizeAlarm(name: string): string | undefined {

@@ -13,7 +13,9 @@ import { inProcess } from './in-process.ts'
 const program = programOf()
 
 function scopeOf(flags: Record<string, string>, more: Partial<Selection> = {}): CommandScope {
-  const scope = new CommandScope(program, () => !('--root' in flags))
+  const scope = new CommandScope(program, () =>
+    '--root' in flags ? undefined : { isPractice: false, hosts: [], pathOf: String }
+  )
   const repeated = new Map(Object.entries(flags).map(([flag, value]) => [flag, [value]]))
   scope.selection = { flags: repeated, isOnHost: '--data' in flags, ...more }
   return scope
@@ -39,6 +41,17 @@ describe('the selection in printed commands', () => {
     assert.deepEqual(staging.scopeJson(withFix(remedy)), withFix(expected))
     const lines = remedyLines(remedy, 44, 'fix: ').join('\n')
     assert.equal(staging.scopeText(lines), `${lines} --context s.yaml`)
+  })
+
+  it('C83: a command for a peer of a practice fleet gets its data directory', () => {
+    const hosts = [{ name: 'shop-1', address: ADDRESS }] as FleetContext['hosts']
+    const scope = new CommandScope(program, () => ({ isPractice: true, hosts, pathOf: (name) => `peers/${name}` }))
+    const place = { at: 'host', peer: 'p', name: 'shop-1' } as const
+    for (const name of ['discard', 'rescue']) {
+      const remedy = advise('repair', 'run', upstart`${name} Shop`, place)
+      const expected = advise('repair', 'run', upstart`${name} --data peers/shop-1 Shop`, place)
+      assert.deepEqual(scope.scopeJson(withFix(remedy)), withFix(expected))
+    }
   })
 
   it('C83: on a host, the data directory is repeated for that host only', () => {

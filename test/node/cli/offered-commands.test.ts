@@ -139,7 +139,7 @@ describe('commands that messages suggest', () => {
   })
 
   it('C83: every command of a remedy or a message names the selected fleet, as text and as JSON', () => {
-    const scope = new CommandScope(program, () => true)
+    const scope = new CommandScope(program, () => ({ isPractice: false, hosts: [], pathOf: String }))
     scope.selection = { flags: new Map([['--context', ['staging.yaml']]]), isOnHost: false }
     const commands = listTemplates().map(({ literals }) =>
       upstart(literals as never, ...literals.slice(1).map(() => 2))

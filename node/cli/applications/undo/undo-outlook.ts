@@ -16,6 +16,7 @@ import {
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { keepsDataOf } from '../../../peer/status/applications/kept-copies.ts'
 import { findRestoredBy, hasBegunRun } from '../../../peer/status/applications/served-releases.ts'
 import { listVersionsOf, nameRelease, stepToReturn } from '../../../peer/status/remedies/rollback-choice.ts'
 import { findMembers, showsReversible } from '../../../peer/status/remedies/server-rollback.ts'
@@ -211,12 +212,9 @@ export function offerRestore(status: Status, upgrade: LoggedUpgrade, when: strin
     (one) => one.version > since && one.migrateOnce !== undefined
   )
   if (sharesDatabase || isBuiltRollback(status, upgrade)) return []
-  const findLatest = (states: PeerStatus['evictedStates'] = []): number =>
-    Math.max(0, ...states.filter((one) => one.object === object && one.version < version).map((one) => one.version))
-  const isKept = findMembers(status, object).some(
-    (host) => findLatest(host.previousStates) > findLatest(host.evictedStates)
-  )
-  const restore = step('return to the kept data', upstart`undo ${name} --restore-data`)
+  const restored = listVersionsOf(status, object).findLast((one) => one.version <= since)?.version ?? since
+  const isKept = findMembers(status, object).some((host) => keepsDataOf(host, object, restored))
+  const restore = step('return to the kept data, which gives up the later writes', upstart`undo ${name} --restore-data`)
   return isKept ? [option('roll-back', when, restore)] : []
 }
 

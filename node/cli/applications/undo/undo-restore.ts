@@ -7,7 +7,7 @@ import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
-import { advise, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
+import { advise, formatOption, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import type { Signer } from '../../../../src/trust/keys.ts'
 import { signDirective, signEntry } from '../../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../../src/trust/trust.ts'
@@ -17,6 +17,7 @@ import { writeWhole } from '../../../base/files/whole-file.ts'
 import { unwritable } from '../../../base/os/system-errors.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../peer/bundles/upgrade-file.ts'
 import { passWithCurrentData } from '../../../peer/status/applications/kept-copies.ts'
+import { offerDiscard } from '../../../peer/status/remedies/peer-remedies.ts'
 import { nameRelease } from '../../../peer/status/remedies/rollback-choice.ts'
 import { replaceVersion } from '../../../peer/status/remedies/version-remedies.ts'
 import type { Status } from '../../../peer/status/report/status.ts'
@@ -87,9 +88,10 @@ export async function restoreData(
     const { manifest, object, restored } = rollback
     const hosts = formatSome(survey.covered.map((one) => one.name))
     const text = `version ${manifest.version} restores the code of ${nameRelease(status, restored)} for ${object}, with the kept data on ${hosts}`
+    const covered = survey.covered.map(({ peer }) => peer)
     const notes = [
       ...describeKeptSchema(status, object, restored),
-      `each host keeps the data that it gives up until you run "upstart discard ${object} --given-up" there`,
+      `each host keeps the data that it gives up; ${formatOption(offerDiscard(status, covered, object, 'given up'))}`,
       ...(survey.ordered ?? []).map(describeOrdered),
       ...survey.uncovered.map(describeUncovered)
     ]

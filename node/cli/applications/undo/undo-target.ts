@@ -17,6 +17,7 @@ import {
   listVersionsOf,
   nameRelease,
   offerEarlierRelease,
+  offerRepeatedRollback,
   readRollbackEvidence,
   stepToReturn
 } from '../../../peer/status/remedies/rollback-choice.ts'
@@ -119,6 +120,7 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade): Refusal {
   const isUnderWay = !isDone && !isStopped(status, rollback)
   const fix: Remedy = [
     ...(isUnderWay ? advise('wait', 'see its progress', upstart`wait ${version}`) : []),
+    ...offerRepeatedRollback(status, rollback),
     ...offerFurtherBack(status, object, version),
     option('replace', 'to ship a correction', stepToDeploy(status, rollback)),
     ...offerRestore(status, rollback, 'if the old code needs the old data')
@@ -224,7 +226,7 @@ function refuseUnforced(
   return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}${also}`, {
     fix: [
       replaceVersion(status, newest.version, 'to keep the current data'),
-      ...(isPacked ? offerRestore(status, first, 'to give up the writes since the migration') : []),
+      ...(isPacked ? offerRestore(status, first, 'if you need the old code') : []),
       force(`if ${release} works on that data after all`),
       option('repair', 'otherwise', step('restore a backup'))
     ]

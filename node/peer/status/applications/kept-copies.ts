@@ -1,10 +1,14 @@
 /** What a peer tells an operator who considers a return to its kept data (SPEC L31). It has names and counts, but no users' data. */
 
 import { z } from 'zod'
+import { formatSome } from '../../../../src/format.ts'
 import { KEPT_COPY, peerIdSchema, versionSchema } from '../../../../src/names.ts'
-import { formatCommand, option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
+import { formatOption, option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
+import { formatTime } from '../../../../src/schedule/duration.ts'
+import { listChangesAfter, NO_MIGRATIONS } from '../../../../src/upgrade/application/migration-history.ts'
+import { offerDiscard } from '../remedies/peer-remedies.ts'
 import { isGone, nameOf } from '../report/peer-status.ts'
-import type { Status } from '../report/status.ts'
+import type { PeerStatus, Status } from '../report/status.ts'
 
 export const MAX_CHANGES = 200
 export const MAX_CHANGE_NAME = 100
@@ -39,6 +43,17 @@ export const keptDataSchema = z.object({
 
 export type KeptData = z.infer<typeof keptDataSchema>
 
+/** Whether a host keeps the data to which it would return with a version. One that has skipped that version has an older copy. */
+export function keepsDataOf(
+  { previousStates = [], migrations }: PeerStatus,
+  object: string,
+  restored: number
+): boolean {
+  const skipping = listChangesAfter(migrations?.[object] ?? NO_MIGRATIONS, restored).filter(([from]) => from < restored)
+  const fitting = [restored, ...skipping.map(([from]) => from)]
+  return previousStates.some((one) => one.object === object && fitting.includes(one.version))
+}
+
 /** The way forward for a host that waits at a return to kept data, and has no copy. */
 export const passWithCurrentData = (rollback: number): RemedyOption =>
   option(
@@ -48,13 +63,28 @@ export const passWithCurrentData = (rollback: number): RemedyOption =>
     step('let the waiting hosts go on', upstart`approve ${rollback}`)
   )
 
+/** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
+export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {
+  const kept = peers.flatMap((peer) =>
+    isGone(peer) ? [] : (peer.previousStates ?? []).map((one) => ({ peer, ...one }))
+  )
+  return [...Map.groupBy(kept, ({ object, version }) => `${object} ${version}`).values()].map((states) => {
+    const { object, version } = states[0]!
+    const hosts = formatSome(states.map(({ peer }) => nameOf(peer)))
+    const until = formatTime(1000 * Math.min(...states.map((one) => one.until)))
+    const ids = states.map(({ peer }) => peer.peer)
+    const discard = formatOption(offerDiscard({ peers }, ids, object, 'earlier'))
+    return `the state of ${object} at version ${version} is kept on ${hosts} until ${until}; ${discard}`
+  })
+}
+
 export function describeGivenUpStates({ peers }: Pick<Status, 'peers'>): string[] {
   return peers
     .filter((peer) => !isGone(peer))
     .flatMap((peer) =>
       (peer.givenUpStates ?? []).map(({ object, version }) => {
-        const discard = formatCommand(upstart`discard ${object} --given-up`)
-        return `the data of ${object} that was given up at version ${version} stays in DIR/previous on ${nameOf(peer)} until you run there: ${discard}`
+        const discard = formatOption(offerDiscard({ peers }, [peer.peer], object, 'given up'))
+        return `${nameOf(peer)} keeps the data of ${object} that was given up at version ${version}; ${discard}`
       })
     )
 }

@@ -4,6 +4,7 @@
  * `SYMPTOMS`.
  */
 
+import { formatSome } from '../../../../src/format.ts'
 import type { ObjectHealth } from '../../../../src/overlay/protocol/annex.ts'
 import { reportsTrouble } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../../../src/overlay/protocol/traffic-report.ts'
@@ -18,7 +19,7 @@ import {
   isMuchSlower,
   MANY_FAILED
 } from '../../../../src/schedule/traffic-comparison.ts'
-import { findFailure, findFrontPageFault, isDown, isGone, listWorkers } from '../report/peer-status.ts'
+import { findFailure, findFrontPageFault, isDown, isGone, listWorkers, nameOf } from '../report/peer-status.ts'
 import type { Case, LineageHealth, PeerStatus, Status, Suspect, Symptom, VersionHealth } from '../report/status.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 
@@ -216,4 +217,19 @@ function totalOf(counts: readonly { calls: number; failed: number }[]): VersionH
   if (counts.length === 0) return null
   const sum = (what: 'calls' | 'failed'): number => counts.reduce((all, one) => all + one[what], 0)
   return { calls: sum('calls'), failed: sum('failed') }
+}
+
+/** Says where a service was restarted because it hung. Until that happens repeatedly, it is no symptom, and no problem names it. */
+export function describeHangs({ peers }: Pick<Status, 'peers'>): string[] {
+  const hangs = peers.flatMap((peer) =>
+    Object.entries(isGone(peer) ? {} : peer.objects).flatMap(([object, record]) => {
+      const { cause, reason } = healthAt(peer.health[object], record.version) ?? {}
+      if (cause !== 'hang' || findCase(peer, object, record) !== undefined) return []
+      return [{ host: nameOf(peer), object, because: reason === undefined ? 'it hung' : reason }]
+    })
+  )
+  return [...Map.groupBy(hangs, ({ object }) => object)].map(([object, some]) => {
+    const hosts = formatSome(some.map(({ host }) => host))
+    return `note: ${object} was restarted on ${hosts} within the last day, because ${some[0]!.because}`
+  })
 }

@@ -7,7 +7,7 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../../src/statements/describe.ts'
 import { isUnmetNeed } from '../../../../src/wait-kinds.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
-import { passWithCurrentData } from '../applications/kept-copies.ts'
+import { keepsDataOf, passWithCurrentData } from '../applications/kept-copies.ts'
 import {
   hostOf,
   onItsHost,
@@ -223,10 +223,15 @@ export const DECISION_KINDS = {
     groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
     text: ({ subject }, { status, peers }) =>
       `the rollback of ${subject.object} to its kept data does not cover ${namesIn(status, peers)}, where the newer version keeps serving`,
-    remedy: ({ subject: { object, version } }) => [
-      ...advise('roll-back', 'to return to the kept data there too, run', upstart`undo ${object!} --restore-data`),
-      passWithCurrentData(version!)
-    ],
+    remedy: ({ subject: { object, version } }, { status, peers }) => {
+      const restored = findLogged(status, version!)?.restores ?? 0
+      const isKept = status.peers.some((one) => peers.includes(one.peer) && keepsDataOf(one, object!, restored))
+      const restore = upstart`undo ${object!} --restore-data`
+      return [
+        ...(isKept ? advise('roll-back', 'to give up the later writes there too, run', restore) : []),
+        passWithCurrentData(version!)
+      ]
+    },
     example: { subject: { peer: 'PEER', object: 'Cart', version: 3 }, severity: 'asks', facts: {} }
   }),
 

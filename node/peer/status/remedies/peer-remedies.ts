@@ -15,7 +15,7 @@ import {
 } from '../../../../src/remedy.ts'
 import { predictLostMajority, remedyForLostMajority } from '../health/lost-majority.ts'
 import { goesOnWithoutOffline } from '../report/absent-hosts.ts'
-import { hostsService, isGone, nameIn } from '../report/peer-status.ts'
+import { hostsService, isGone, nameIn, namesIn } from '../report/peer-status.ts'
 import type { PeerStatus, Status } from '../report/status.ts'
 
 type Peers = Pick<Status, 'peers'>
@@ -45,6 +45,29 @@ export const hostOf = (status: Peers, peer: string): RemedyPlace => ({
   peer,
   name: findUniqueName(status, peer) ?? shortPeer(peer)
 })
+
+/** Returns the option that deletes data of a service on some hosts. The command is shown for the first, whose name selects its `--data`. */
+export function offerDiscard(
+  status: Peers,
+  [first, ...others]: readonly string[],
+  object: string,
+  data: 'earlier' | 'given up' | 'all'
+): RemedyOption {
+  const flags = data === 'given up' ? ['--given-up'] : []
+  const text = {
+    earlier: 'delete the earlier data',
+    'given up': 'delete the data that was given up',
+    all: 'delete its data'
+  }[data]
+  const place = first === undefined ? ITS_HOST : hostOf(status, first)
+  const likewise = others.length === 0 ? [] : [step(`do the same for ${namesIn(status, others)}`)]
+  return option(
+    'repair',
+    'once you no longer need it',
+    step(text, upstart`discard ${object} ${flags}`, place),
+    ...likewise
+  )
+}
 
 /** Returns a remedy that consists of one repair on the host that has the problem. */
 export const onItsHost = (text: string, command?: RemedyCommand): Remedy => advise('repair', text, command, ITS_HOST)

@@ -15,6 +15,8 @@ import {
   isOnlyIncomplete,
   listHalting,
   listOpenFindings,
+  mayHang,
+  OUTAGE_WARNING,
   warnOfOldCode
 } from '../report/rehearsal-status.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../report/status.ts'
@@ -67,7 +69,8 @@ export function acceptFindings(
   if (findings.length === 0) return []
   const groups = splitBySize(findings)
   const consequence = oldCode ?? (findings.some(isAboutRollback) ? describeLostRollback(upgrade) : undefined)
-  const warning = consequence === undefined ? '' : ` (${consequence})`
+  const consequences = [consequence ?? [], findings.some(mayHang) ? OUTAGE_WARNING : []].flat()
+  const warning = consequences.length === 0 ? '' : ` (${consequences.join(', and ')})`
   const waits = isAll && oldCode === undefined
   const first = `accept ${findings.length === 1 ? 'it' : 'them'}${warning}`
   const steps = groups.map((group, at) => {
@@ -127,7 +130,8 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
 export function remedyForFinding(status: Status, version: number, peer: string): Remedy {
   const details = upstart`findings ${peerArgument(status, peer)}`
   const halting = listHalting(status, version)
-  const hasGap = listOpenFindings(halting).some(({ rank }) => rank === 'unknown')
+  const open = listOpenFindings(halting)
+  const hasGap = open.some(({ rank }) => rank === 'unknown')
   // Other hosts may have committed the version, because their data lacks what its migration loses here.
   const isOfData = halting.every(({ result }) => result.comparison === 'done')
   const again = step(isOfData ? 'compare again' : 'rehearse again', upstart`retry ${version}`)
@@ -135,9 +139,13 @@ export function remedyForFinding(status: Status, version: number, peer: string):
   const retry = hasGap || isOfData ? [option('retry', when, again)] : []
   const leave = leaveVersion(status, version, IF_FAULTY)
   const accept = offerAcceptance(status, version)
-  return isOnlyIncomplete(status, version)
-    ? [...advise('inspect', 'see the cause', details), ...retry, ...accept, ...leave]
-    : [...advise('inspect', 'see examples', details), ...leave, ...accept, ...retry]
+  if (!isOnlyIncomplete(status, version)) {
+    // An error may quote users' data, so no status has it.
+    const evidence = open.some(({ rank }) => rank === 'failures') ? 'see the error' : 'see examples'
+    return [...advise('inspect', evidence, details), ...leave, ...accept, ...retry]
+  }
+  const inspect = advise('inspect', 'see the cause', details)
+  return open.some(mayHang) ? [...leave, ...retry, ...accept, ...inspect] : [...inspect, ...retry, ...accept, ...leave]
 }
 
 export const remedyForPause = (pause: Pick<PauseStatus, 'hash' | 'of' | 'note'>): Remedy =>

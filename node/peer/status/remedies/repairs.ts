@@ -61,10 +61,19 @@ export function listUncorrected(status: Fleet, stalled: PeerStatus, object: stri
   )
 }
 
-/** A class or a program that keeps crashing needs the permit for its replacement, so it is in the position of a stalled server. */
+/** The hosts of an application need a permit only if the schedule has `rolling`, or for the turns of a rollback. */
+function needsPermit({ log }: Fleet, { objects }: PeerStatus, object: string): boolean {
+  const { target, why } = objects[object]!
+  const { application, schedules = {} } = log.find(({ version }) => version === target)!
+  if (application === undefined || why?.kind === 'permit') return true
+  return Object.values(schedules).some(({ constraints }) => constraints.some(({ kind }) => kind === 'rolling'))
+}
+
+/** A service that keeps crashing, and needs the permit for its replacement, is in the position of a stalled server. */
 function conditionOf(status: Fleet, peer: PeerStatus, object: string): PublishedCondition | undefined {
   const isCrashing = peer.objects[object]?.crashes !== undefined && !runsServer(status, peer, object)
-  return isCrashing && awaitsReplacement(status, peer, object) ? 'stalled' : peer.conditions?.[object]
+  const isWaiting = isCrashing && awaitsReplacement(status, peer, object)
+  return isWaiting && needsPermit(status, peer, object) ? 'stalled' : peer.conditions?.[object]
 }
 
 /** Whether a member is waiting to restart an object that has something wrong with it, or to replace its version. */

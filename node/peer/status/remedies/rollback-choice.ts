@@ -135,3 +135,18 @@ export function offerEarlierRelease(status: Observed, object: string, version: n
   const earlier = listReturnable(status, object).findLast((one) => one < originOf(status, version))
   return earlier === undefined ? [] : [option('roll-back', when, stepToReturn(status, earlier))]
 }
+
+/**
+ * Offers to send a rollback again, if it is the newest version and will not reach all hosts. The new one has no `revert`, so it helps
+ * if that command has failed, or after an abort. Old code that does not start on the data would only fail again.
+ */
+export function offerRepeatedRollback(status: Observed, rollback: LoggedUpgrade): Remedy {
+  const { version, restores, runsRevert, aborted, classes } = rollback
+  const { object } = classes[0]!
+  if (restores === undefined || listVersionsOf(status, object).at(-1) !== rollback) return []
+  if (runsRevert !== true && !aborted) return []
+  if (!isUnopposed(foreseeUndo(status, object, restores))) return []
+  const { text, command } = stepToReturn(status, version)
+  const keeping = runsRevert === true ? `${text} without "revert", which keeps all writes` : text
+  return [option('roll-back', 'if the old code works on the current data', step(keeping, command))]
+}

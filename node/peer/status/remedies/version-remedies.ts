@@ -28,7 +28,14 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../report/status.ts'
 import { originOf, readServiceEvidence } from '../report/status-evidence.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
 import { peerArgument } from './peer-remedies.ts'
-import { foreseeUndo, isUnopposed, offerEarlierRelease, stepToReturn } from './rollback-choice.ts'
+import { findRemovedCallee, listRestoredClasses } from './removed-callees.ts'
+import {
+  foreseeUndo,
+  isUnopposed,
+  offerEarlierRelease,
+  offerRepeatedRollback,
+  stepToReturn
+} from './rollback-choice.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 
 type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally' | 'migrationRuns'>
@@ -116,12 +123,15 @@ export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
   return isAborted || hasFailed(status, upgrade) || isRefusedRollback(status, upgrade)
 }
 
+const isRuledOut = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  (forbidRollback(status, upgrade) ?? findRemovedCallee(status, listRestoredClasses(status, upgrade))) !== undefined
+
 /** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
   if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
   if (upgrade.application !== undefined && !isUnopposed(foreseeUndo(status, upgrade.classes[0]!.object))) return false
-  return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
+  return upgrade.rollback !== false && !isRuledOut(status, upgrade)
 }
 
 /** Whether the corrected copy of a version can follow its rollback, as an ordinary upgrade with canaries and a rollback of its own. */
@@ -528,7 +538,12 @@ export function leaveVersion(status: Known, version: number, when: string | null
   }
   if (mayStay(status, version)) return [shipNext(status, faulty)]
   if (isRelease)
-    return [replaceVersion(status, version, when), ...offerRelief(status, faulty), ...offerOtherCanary(status, version)]
+    return [
+      ...offerRepeatedRollback(status, faulty),
+      replaceVersion(status, version, when),
+      ...offerRelief(status, faulty),
+      ...offerOtherCanary(status, version)
+    ]
   // The rollback of a version that no peer has installed would only be a detour.
   const isDirect = faulty.servers.length === 0 && isWithdrawable(status, faulty)
   if (isDirect && standingOf(status, version) === 'faulty') return [replaceVersion(status, version, when)]
@@ -537,8 +552,7 @@ export function leaveVersion(status: Known, version: number, when: string | null
   const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)
   // The status tells only for the newest version whether it has a rollback. If this one has none, `undo` names the other way.
   const isOrdinary = faulty.replaces.length === 0 && !addsClass(status, faulty)
-  const mayAppend =
-    isCurrent && isOrdinary && status.log.at(-1) !== faulty && forbidRollback(status, faulty) === undefined
+  const mayAppend = isCurrent && isOrdinary && status.log.at(-1) !== faulty && !isRuledOut(status, faulty)
   return mayAppend
     ? [appendRollback(status, faulty, faulty.classes[0]!.name, when), instead]
     : [replaceVersion(status, version, when)]

@@ -1,11 +1,8 @@
-/** Reads from a status what peers have rehearsed, and which old states they keep. */
+/** Reads from a status what peers have rehearsed. */
 
-import { formatSome } from '../../../../src/format.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
-import { formatCommand, upstart } from '../../../../src/remedy.ts'
-import { formatTime } from '../../../../src/schedule/duration.ts'
 import type { FindingRank, RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
-import { isGone, nameOf } from './peer-status.ts'
+import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 
 export interface PeerRehearsal {
@@ -123,6 +120,11 @@ export function isIncomplete(result: PeerRehearsal['result']): boolean {
 export const isUncompared = (result: PeerRehearsal['result']): boolean =>
   isIncomplete(result) && listOpenFindings([{ result }]).every(({ id }) => id.includes(':not-compared:real-'))
 
+/** Whether a finding leaves open that the migration ends at all. */
+export const mayHang = ({ id }: Pick<RankedFinding, 'id'>): boolean => /:not-compared:(time|database)$/.test(id)
+
+export const OUTAGE_WARNING = 'a migration that hangs on the live data causes an outage'
+
 /** Names what has produced a result. */
 export const nameTest = ({ comparison }: PeerRehearsal['result']): string =>
   comparison === 'done' ? 'the comparison of the data' : 'the rehearsal'
@@ -157,17 +159,4 @@ export function listRehearsals({ peers }: Pick<Status, 'peers'>, version: number
 export function isHaltedByRehearsal({ rehearsals }: PeerStatus, object: string, version: number): boolean {
   const result = rehearsals?.[object]
   return result?.version === version && result.level !== undefined && !isUncompared(result)
-}
-
-/** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
-export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {
-  const kept = peers.flatMap((peer) =>
-    isGone(peer) ? [] : (peer.previousStates ?? []).map((one) => ({ peer, ...one }))
-  )
-  return [...Map.groupBy(kept, ({ object, version }) => `${object} ${version}`).values()].map((states) => {
-    const { object, version } = states[0]!
-    const hosts = formatSome(states.map(({ peer }) => nameOf(peer)))
-    const until = formatTime(1000 * Math.min(...states.map((one) => one.until)))
-    return `the state of ${object} at version ${version} is kept in DIR/previous on ${hosts} until ${until}; to delete it now, run there: ${formatCommand(upstart`discard ${object}`)}`
-  })
 }

@@ -289,7 +289,7 @@ function rootStatus(peer: PeerQueries): RootStatus {
 /** Caches parsed roots, because the status is requested often and roots never change. */
 const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
 
-type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'fromServiceFile' | 'secretsFile'>
+type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'runsRevert' | 'fromServiceFile' | 'secretsFile'>
 
 /**
  * Writes the kind of a version into the released fields of the status.
@@ -298,7 +298,7 @@ type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'fromServiceF
 function describeKind({ classes }: Manifest, record: string | null | undefined): KindFields {
   const application = findApplicationRole(classes)
   if (application === undefined) return {}
-  const { kind, repeats } = decodeVersion(classes[0]!)
+  const { kind, repeats, runsRevert } = decodeVersion(classes[0]!)
   const hasReleaseRecord = record === undefined ? undefined : record !== null
   const isDeployed = application === 'release' && isFromServiceFile(kind, hasReleaseRecord)
   const secretsFile = classes[0]!.needs?.files?.findLast(isManagedSecrets)
@@ -306,6 +306,7 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
     application,
     ...(secretsFile && { secretsFile }),
     ...(kind === 'rollback' && { restores: repeats }),
+    ...(kind === 'rollback' && runsRevert && { runsRevert }),
     ...(isDeployed && { fromServiceFile: true })
   }
 }

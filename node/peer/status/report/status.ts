@@ -320,6 +320,8 @@ export interface LoggedUpgrade {
   needs?: string[]
   /** For the rollback of an application, the version whose code it has. */
   restores?: number | undefined
+  /** Present if that rollback runs `revert` on the hosts that have migrated their data. */
+  runsRevert?: true
   /** The release that has introduced the API of this version of an application. It is omitted unless a breaking change is in force. */
   api?: number | undefined
   /** Set if the peer remembers that a host has served this version of an application. */

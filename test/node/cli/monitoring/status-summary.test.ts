@@ -134,3 +134,14 @@ describe('whether the fleet continues by itself', () => {
     assert.equal(continuesByItself(assessed(status)), false)
   })
 })
+
+describe('a service that was restarted once', () => {
+  it('is named with its hook if it has hung, and not if it has merely exited', () => {
+    const status = fleetOf(DONE, DONE, DONE)
+    const health = { version: 2, restarts: 1, reason: 'IntSet 2 hangs: its hook flush() has not returned within 60 s' }
+    status.peers[1]!.health = { IntSet: health }
+    assert.doesNotMatch(statusText(assessed(status)), /flush/)
+    status.peers[1]!.health = { IntSet: { ...health, cause: 'hang' } }
+    assert.match(statusText(assessed(status)), /IntSet was restarted on shop-2 .*its hook flush\(\)/)
+  })
+})

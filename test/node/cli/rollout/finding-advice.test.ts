@@ -9,9 +9,10 @@ import { offerToAccept } from '../../../../node/cli/deploy/finding-questions.ts'
 import { remedyLines } from '../../../../node/cli/remedy-text.ts'
 import { acceptAll, awaitConfirmation, expandSetNames } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/peer/status/problems/rehearsal-kinds.ts'
-import { acceptFindings, offerAcceptance } from '../../../../node/peer/status/remedies/remedies.ts'
+import { acceptFindings, offerAcceptance, remedyForFinding } from '../../../../node/peer/status/remedies/remedies.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
-import { formatRemedy, type RemedyOption } from '../../../../src/remedy.ts'
+import { ALARMS, meaningOf } from '../../../../src/overlay/protocol/alarms.ts'
+import { formatRemedy, type RemedyOption, usualOptions } from '../../../../src/remedy.ts'
 import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
 import { inProcess } from '../in-process.ts'
 
@@ -68,6 +69,26 @@ describe('the advice after a finding', () => {
     Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked, totals: { open: ids.length } })
     return status
   }
+
+  it('begins with the correction if the migration may hang, and says that accepting it may cause an outage', () => {
+    const adviseOn = (cause: string): RemedyOption[] => {
+      const status = statusReporting([`IntSet:not-compared:${cause}`], { rank: 'unknown' })
+      return usualOptions(remedyForFinding(status, 2, status.peer))
+    }
+    for (const cause of ['time', 'database']) {
+      assert.deepEqual(
+        adviseOn(cause).map(({ action }) => action),
+        ['replace', 'retry', 'accept']
+      )
+      assert.match(formatRemedy(adviseOn(cause)), /causes an outage\): upstart accept/)
+    }
+    assert.doesNotMatch(formatRemedy(adviseOn('space')), /outage/)
+  })
+
+  it('is not contradicted by an alarm, whose advice has no blanks', () => {
+    assert.equal(meaningOf('UpgradeFailed')!.fix, 'See what to do: `upstart status`.')
+    for (const name of Object.keys(ALARMS)) assert.doesNotMatch(meaningOf(name)!.fix, /VERSION|SERVICE|: :/)
+  })
 
   it('L24: a command waits until the reachable peers have confirmed its acceptance, but not for other findings', async () => {
     using directory = mkdtempDisposableSync(join(tmpdir(), 'upstart-acceptance-'))

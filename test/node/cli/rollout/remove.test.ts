@@ -4,8 +4,11 @@ import { createPublicKey } from 'node:crypto'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { readRemoval } from '../../../../node/cli/rollout/remove.ts'
+import { checkCallees } from '../../../../node/cli/authoring/undo.ts'
+import { listLostRollbacks, readRemoval } from '../../../../node/cli/rollout/remove.ts'
+import { leaveVersion } from '../../../../node/peer/status/remedies/version-remedies.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import { signDirective } from '../../../../src/trust/signed-metadata.ts'
 import { FAR, testFleet, testManifest } from '../../../src/upgrade/fleet.ts'
@@ -71,6 +74,25 @@ describe('upstart remove', function () {
     assert.deepEqual([core.peer.queries.directives.length, core.peer.queries.objects.size], [1, 0])
     assert.match(await upstart('status'), /nothing needs you: all services have been removed.*removed: IntSet/)
     assert.match(await upstart('history'), /the removal of IntSet \(unused\)/)
+  })
+
+  it('names the rollback that it rules out, which "undo" then refuses, and no advice offers', async () => {
+    addService('Till', { IntSet: 1 })
+    const status = core.status()
+    const [, calling] = status.log
+    const classes = [{ ...calling!.classes[0]!, calls: {} }]
+    status.log.push({ ...calling!, version: 3, hash: 'h3', rollback: true, standing: 'faulty', classes })
+    status.peers[0]!.objects['Till']!.version = 3
+    assert.match(listLostRollbacks(status, 'IntSet').join(), /^version 3 can no longer be undone.*Till calls IntSet$/)
+    assert.deepEqual(listLostRollbacks(status, 'Till'), [])
+    const offersUndo = (): boolean => formatRemedy(leaveVersion(status, 3, null)).includes('upstart undo')
+    const rollback = { classes: [{ to: 'Till', interface: { calls: { IntSet: 1 } } }] } as never
+    const undo = (): void => checkCallees(status, status.log.at(-1)!, rollback)
+    assert.equal(offersUndo(), true)
+    undo()
+    status.log[0]!.classes[0]!.removed = true
+    assert.equal(offersUndo(), false)
+    assert.throws(undo, { kind: 'NoRollback', problem: /Till calls IntSet, which has been removed/ })
   })
 
   it('refuses an unknown name, and a key of another role', async () => {

@@ -312,6 +312,28 @@ describe('L31 --restore-data', () => {
     assert.equal(isOffered([GOOD, UNDONE, UNDONE, rollbackTo(1)]), false)
   })
 
+  it('is offered only if a host keeps the data of the version that the rollback restores', () => {
+    assert.deepEqual([isOffered([GOOD, GOOD, GOOD]), isOffered([GOOD, GOOD, UNDONE, rollbackTo(2)])], [false, false])
+    const skipped = statusOf([GOOD, GOOD, GOOD], 3)
+    skipped.peers[0]!.previousStates = [{ object: NAME, version: 1, until: 2_000_000_000 }]
+    skipped.peers[0]!.migrations = { [NAME]: { version: 3, changed: [[1, 3]], unchanged: [] } }
+    assert.equal(offerRestore(skipped, skipped.log.at(-1)!, '').length, 1)
+  })
+
+  it('comes after the rollback without "revert", once that command has failed', () => {
+    const afterFailure = (rollback: Logged): Status => {
+      const status = statusOf([GOOD, UNDONE, { ...rollbackTo(1), ...NEVER_STARTED, ...rollback }], 2)
+      const [host] = status.peers
+      host!.previousStates = [{ object: NAME, version: 1, until: 2_000_000_000 }]
+      Object.assign(host!.objects[NAME]!, { phase: 'idle', failed: [{ version: 3, reason: 'it exited with 1' }] })
+      return status
+    }
+    const reverting = afterFailure({ runsRevert: true })
+    assert.throws(() => decide(reverting), /keeps all writes: upstart undo --to 1;.*--restore-data/s)
+    assert.match(formatRemedy(leaveVersion(reverting, 3, null).slice(0, 1)), /upstart undo --to 1$/)
+    assert.doesNotMatch(formatRemedy(leaveVersion(afterFailure({}), 3, null)), /undo --to/)
+  })
+
   it('works only with the packed rollback, whose finding about the migrated data does not matter', () => {
     const status = statusOf([GOOD, GOOD, { irreversible: 3 }], 3)
     for (const named of [undefined, 2]) assert.equal(checkRestorable(status, NAME, 2, { named }).target.version, 2)

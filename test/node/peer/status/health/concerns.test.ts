@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { healthOf } from '../../../../../node/peer/status/health/fleet-health.ts'
 import { verdictOf } from '../../../../../node/peer/status/health/headline.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
+import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
 type Record = PeerStatus['objects'][string]
@@ -115,6 +116,20 @@ describe('concerns', () => {
       fix,
       new RegExp(`restart IntSet --force --host ${status.peers[1]!.name ?? status.peers[1]!.peer.slice(-8)}`)
     )
+  })
+
+  it('the crashing hosts of an application wait for a permit only if its schedule has "rolling"', () => {
+    const countBlocked = (constraints: Schedule['constraints']): number => {
+      const schedules = { ColorSet: { when: { kind: 'immediately' as const }, constraints } }
+      const correction = { version: 3, hash: 'c'.repeat(64), replaces: [status.log[1]!.hash], schedules }
+      status.log[2] = { ...status.log[1]!, ...correction, application: 'release' }
+      for (const [at, peer] of status.peers.entries()) {
+        peer.group = 'web'
+        Object.assign(records()[at]!, { phase: 'waiting', target: 3, serving: false, crashes: 2 })
+      }
+      return assessed(status).fleetProblems!.filter(({ kind }) => kind === 'repair-blocked').length
+    }
+    assert.deepEqual([countBlocked([]), countBlocked([{ kind: 'rolling', by: 'group', unavailable: 1 }])], [0, 2])
   })
 
   describe('a member that flaps after its restart, and keeps the permit while its correction waits', () => {
