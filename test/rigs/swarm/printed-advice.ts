@@ -21,6 +21,15 @@ function readStep(line: string): PrintedStep | undefined {
 
 export const readSteps = (text: string): PrintedStep[] => text.split('\n').flatMap((line) => readStep(line) ?? [])
 
+/** Groups the steps into options. A note has its steps on one line, and a step that begins with "then" continues an option. */
+export function readOptions(text: string): PrintedStep[][] {
+  const options: PrintedStep[][] = []
+  for (const step of readSteps(text.replaceAll(/(?<=upstart [^;"\n]*); /g, '\n')))
+    if (step.words.startsWith('then ') && options.length > 0) options.at(-1)!.push(step)
+    else options.push([step])
+  return options
+}
+
 /** Returns the step in the last line, which is the one that a person in a hurry takes. */
 export const readLastStep = (text: string): PrintedStep | undefined => readStep(text.trimEnd().split('\n').at(-1)!)
 
