@@ -200,11 +200,7 @@ export class SimulatedHost {
   kill(object: string, isOwnFault = false): void {
     if (this.#objects.get(object) === undefined) return
     const hosted = this.#objects.edit(object)
-    for (const one of hosted.inFlight) {
-      if (isOwnFault || !KILLABLE.has(one.command.command)) continue
-      one.killed = true
-      this.#context.kernel.after(0, EventKind.hostDone, this.#context.index, this.#context.process, one)
-    }
+    if (!isOwnFault) this.#killCommands(hosted, (name) => KILLABLE.has(name))
     if (!isOwnFault) for (const directory of hosted.attempts.values()) directory.standby &&= 'killed'
     if (hosted.copied > 0) this.#context.onEvent({ type: 'copy-lost', object, attempt: hosted.copied })
     if (hosted.open?.state !== 'serving' && hosted.open?.state !== 'proven') return
@@ -215,8 +211,17 @@ export class SimulatedHost {
     this.#context.onEvent({ type: 'died', object, attempt, interrupted: !isOwnFault, reason })
   }
 
+  #killCommands(hosted: SimulatedObject, isKilled: (name: HostCommandName) => boolean): void {
+    for (const one of hosted.inFlight) {
+      if (!isKilled(one.command.command)) continue
+      one.killed = true
+      this.#context.kernel.after(0, EventKind.hostDone, this.#context.index, this.#context.process, one)
+    }
+  }
+
   run(command: HostCommand): void {
     const hosted = this.#objects.edit(command.object)
+    if (command.command === 'warm') this.#killCommands(hosted, (name) => name === 'start')
     const problem = this.#begin(hosted, command)
     if (problem !== undefined) this.#context.violation('M13', `${describeCommand(command)}: ${problem}`)
     const inFlight: InFlight = { command, cancelled: false, killed: false }

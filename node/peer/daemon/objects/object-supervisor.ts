@@ -4,6 +4,7 @@
  * Whatever only some kinds of objects need is left to an extension (`extension.ts`).
  */
 
+import { addAbortListener } from 'node:events'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -105,6 +106,8 @@ interface Hosted {
    * the crash, so the version no longer hosts any.
    */
   aloneAt?: number
+  /** Interrupts the most recent `start` command, even if that is still queued. */
+  starting?: AbortController
   /** Ends the health checks of the process that was activated last. */
   endWatch?(): void
 }
@@ -137,6 +140,10 @@ export class ObjectSupervisor {
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
       this.#extension?.onInterrupted(hosted.name, command.attempt)
     }
+    if (command.command === 'start') hosted.starting = new AbortController()
+    // The core prepares an upgrade during a start only if that start will probably fail, which may take minutes (L4).
+    if (command.command === 'warm')
+      hosted.starting?.abort(new Interrupted(`its start was interrupted for the upgrade to version ${command.version}`))
     if (command.command === 'end')
       hosted.service.refuseCalls(command.isLocal ? takenOffError(hosted.name) : removedError(hosted.name))
     hosted.commands += 1
@@ -403,21 +410,24 @@ export class ObjectSupervisor {
     const start = async (): Promise<{ process: ObjectProcess; started: Started }> => {
       this.#directories.checkState(hosted.name, attempt)
       const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
-      return { process, started: await this.#startOrKill(hosted.name, process) }
+      return { process, started: await this.#startOrKill(hosted.name, process, hosted.starting!.signal) }
     }
     const { process, started } = await (this.#init.comparisons?.watchStart(hosted.name, start) ?? start())
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
     return { ...started, ...this.#describeRestart(process) }
   }
 
-  async #startOrKill(object: string, process: ObjectProcess): Promise<Started> {
+  async #startOrKill(object: string, process: ObjectProcess, signal: AbortSignal): Promise<Started> {
     try {
+      signal.throwIfAborted()
+      using _interruption = addAbortListener(signal, () => void process.kill())
       const started = await process.start()
       await this.#extension?.afterStart?.(object, process)
+      signal.throwIfAborted()
       return started
     } catch (error) {
       await process.kill()
-      throw error
+      throw signal.aborted ? signal.reason : error
     }
   }
 

@@ -57,6 +57,8 @@ export class CurrentObject {
   #replaced: number | undefined
   /** The entry of a rollback that needs a restart, because its trial in the running process has failed. */
   #restartsFor: string | undefined
+  /** Whether the version has failed to start, or has failed its health checks, and has not served since. */
+  #hasFailedCheck = false
 
   constructor(owner: Owner, futures: FutureSimulationObjects) {
     this.#owner = owner
@@ -89,9 +91,19 @@ export class CurrentObject {
   get crashes(): number {
     return this.#deaths.crashes
   }
+  /**
+   * Whether the object is down, and its starts will probably keep failing. Each of them may take minutes, and the next one follows at
+   * once, so an upgrade that waited for a gap between them might never begin. A server has rules of its own for a repair (X5).
+   */
+  get failsToStart(): boolean {
+    const isDown = this.service === 'starting' || this.service === 'failing'
+    if (!isDown || this.#owner.server !== undefined) return false
+    return this.#hasFailedCheck || this.crashes > 0
+  }
   /** The time at which a failed object is restarted. */
   get restartAt(): number {
-    return this.#state.name === 'failing' ? this.#state.restartAt : Number.POSITIVE_INFINITY
+    const isGivingWay = this.failsToStart && this.#owner.state.phase.name === 'warming'
+    return this.#state.name === 'failing' && !isGivingWay ? this.#state.restartAt : Number.POSITIVE_INFINITY
   }
   /** Whether the version is a release that is known to stay up, and all hosts have it. No guard then depends on its crashes. */
   get isSettled(): boolean {
@@ -122,7 +134,10 @@ export class CurrentObject {
   findStopObstacle(target: number): string | undefined {
     const { state, host } = this.#owner
     const { name } = this.#state
-    if (name === 'starting' || name === 'replacing') return 'the current object is starting'
+    // The command `warm` interrupts such a start. The upgrade then has to see it end, because it may still succeed.
+    const isInterruptible = this.failsToStart && target > 0 && state.phase.name !== 'warming'
+    const isStarting = name === 'starting' || name === 'replacing'
+    if (isStarting && !isInterruptible) return 'the current object is starting'
     if (state.current === null && host.directives?.isBehind === true)
       return 'it first fetches the directives that other peers hold'
     if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
@@ -243,6 +258,7 @@ export class CurrentObject {
   /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
   onCommitted(hostedPast: readonly number[]): void {
     this.#hostedPast = hostedPast
+    this.#hasFailedCheck = false
     // The crashes of a faulty version must not count against the version that rolls it back. Otherwise the guard would halt the
     // rollback on every peer.
     this.#deaths = new RestartBackoff()
@@ -250,6 +266,7 @@ export class CurrentObject {
 
   onServing(now: number): void {
     this.#state = SERVING
+    this.#hasFailedCheck = false
     this.#deaths.served(now, this.#isReady)
   }
 
@@ -261,6 +278,8 @@ export class CurrentObject {
     const { reason, interrupted, again } = failure
     this.#abandonReplacement()
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
+    const hasFailedStart = this.service === 'starting' && cause === 'own'
+    this.#hasFailedCheck ||= hasFailedStart || failure.cause === 'hang'
     const delayMs = this.#deaths.add(this.service === 'serving', cause, now, !isPlanned && this.isRollingOut)
     this.#state = { name: 'failing', restartAt: now + delayMs }
     this.#futures.onDied(cause !== 'own')

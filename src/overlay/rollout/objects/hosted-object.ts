@@ -341,7 +341,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     const { name } = this.state.phase
     if (name !== 'activating' && name !== 'returning') return false
     // A server has rules of its own for a repair (X5).
-    if (this.service !== 'failing' || this.server !== undefined) return false
+    const isDown = this.service === 'failing' || this.current.failsToStart
+    if (!isDown || this.server !== undefined) return false
     return chooseTarget(this.state, this.host, now).target !== undefined
   }
 

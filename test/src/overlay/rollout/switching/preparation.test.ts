@@ -153,3 +153,61 @@ describe('copying the state before requesting a permit', () => {
     assert.deepEqual([names(member), attempts(member)], [['copy'], [3]])
   })
 })
+
+describe('L4: an upgrade of an object that does not start', () => {
+  const FAILED = { ok: false, reason: 'it is not healthy' }
+
+  function restarting(cause?: 'hang'): LonePeer {
+    const alone = new LonePeer()
+    alone.installed()
+    alone.step({ type: 'died', object: OBJECT, attempt: 1, reason: 'it is not healthy', ...(cause && { cause }) })
+    return alone
+  }
+
+  it('waits for the restart after a single crash, and interrupts the start after that one has failed', () => {
+    const alone = restarting()
+    alone.inject()
+    assert.deepEqual(names(alone), ['start'])
+    alone.answer('start', FAILED)
+    assert.deepEqual(names(alone), ['warm'])
+  })
+
+  it('interrupts the restart after failed health checks, and does not start the old code again', () => {
+    const alone = restarting('hang')
+    alone.inject()
+    assert.deepEqual(names(alone), ['start', 'warm'])
+    alone.answer('start', { ...FAILED, interrupted: true })
+    alone.passes(60_000)
+    assert.deepEqual(names(alone), ['warm'])
+    alone.answerAll('warm', 'transform', 'prove', 'serve')
+    assert.deepEqual([object(alone).service, object(alone).state.current!.version], ['serving', 2])
+  })
+
+  it('drains a process whose start has succeeded before the interruption', () => {
+    const alone = restarting('hang')
+    alone.inject()
+    alone.answerAll('start', 'warm')
+    assert.deepEqual(names(alone), ['drain'])
+  })
+
+  it('migrates nothing while the start is unfinished, and starts the old code again if the new one fails', () => {
+    const unfinished = restarting('hang')
+    unfinished.inject()
+    unfinished.step({ type: 'done', command: 'warm', object: OBJECT, attempt: 2, version: 2, ok: true, reason: '' })
+    assert.ok(!names(unfinished).includes('transform'))
+    const alone = restarting('hang')
+    alone.inject()
+    alone.answer('start', { ...FAILED, interrupted: true })
+    alone.answer('warm', FAILED)
+    alone.answer('abandon')
+    assert.deepEqual(names(alone), ['start'])
+  })
+
+  it('leaves the start alone while the upgrade has to wait', () => {
+    const alone = restarting('hang')
+    alone.inject({ when: { kind: 'manual' }, constraints: [] })
+    alone.answer('start', FAILED)
+    alone.passes(60_000)
+    assert.deepEqual(names(alone), ['start'])
+  })
+})
