@@ -4,6 +4,7 @@
  */
 
 import { Refusal } from '../../../src/errors.ts'
+import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
 import { formatElapsed, formatTime } from '../../../src/schedule/duration.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../base/os/text-layout.ts'
@@ -55,7 +56,7 @@ async function findStatus(
   const where = [first, ...asked].map(({ peer }) => nameIn(first, peer)).join(', ')
   throw new Refusal(
     'Unreachable',
-    `peer ${name} is not known at ${where}, because each peer knows only about a hundred others`,
+    `peer ${name} is not known at ${where}, because each peer knows at most ${DEFAULT_LIMITS.view} others`,
     { fix: `use --peer to connect to that peer or to a member of its group${similarPeer(name ?? '', first)}` }
   )
 }
