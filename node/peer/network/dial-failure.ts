@@ -13,6 +13,8 @@ export type DialCause =
   | 'other-fleet'
   /** The peer belongs to this fleet, but its release of upstart-peer is too old for this one. */
   | 'too-old'
+  /** The peer responded with a ticket that has expired. */
+  | 'expired-ticket'
   /**
    * The connection was accepted but no handshake followed. The listener may be another program, a forwarded port with nothing
    * behind it, or a peer that is still starting.

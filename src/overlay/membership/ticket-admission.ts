@@ -35,6 +35,8 @@ export class TicketAdmission implements Admission {
   readonly #membership: Membership
   /** The tickets of the connected peers. */
   readonly #tickets = new SmallMap<string, Ticket>()
+  /** The expiry times of the connected peers that have presented an expired ticket. */
+  readonly #expiries = new SmallMap<string, number>()
   #own: Ticket
   /** A new ticket whose signer this peer does not know. It is tried again after each new root. */
   #early: { text: string; root: number } | undefined
@@ -59,6 +61,10 @@ export class TicketAdmission implements Admission {
     if (peer === this.#context.self) return true
     const ticket = this.#tickets.get(peer)
     return ticket !== undefined && this.isGood(ticket)
+  }
+
+  expiryOf(peer: string): number | undefined {
+    return this.admits(peer) ? undefined : this.#expiries.get(peer)
   }
 
   isGood(ticket: Ticket): boolean {
@@ -123,7 +129,7 @@ export class TicketAdmission implements Admission {
       this.#context.report('contacts')
       this.#sendMissingRoots(from, root)
       if (!wasAdmitted) this.#membership.neighbours.onAdmitted(from, this.#context.time)
-    }
+    } else if (this.#context.unixTime() >= ticket.expires) this.#expiries.set(from, ticket.expires)
   }
 
   /**
@@ -160,6 +166,7 @@ export class TicketAdmission implements Admission {
 
   forget(peer: string): void {
     this.#tickets.delete(peer)
+    this.#expiries.delete(peer)
   }
 
   tick(now: number): number {

@@ -12,6 +12,8 @@ export interface Admission {
   readonly own: Ticket | undefined
   /** Whether a connected peer has proved that it is a member of the fleet. */
   admits(peer: string): boolean
+  /** Returns the Unix time in milliseconds at which the ticket of a connected peer has expired, if that is why it is not admitted. */
+  expiryOf(peer: string): number | undefined
   /** Whether the ticket currently admits its holder. */
   isGood(ticket: Ticket): boolean
   /** Whether a record may be stored and forwarded. */
@@ -38,6 +40,7 @@ export interface Admission {
 export const OPEN_FLEET: Admission = {
   own: undefined,
   admits: () => true,
+  expiryOf: () => undefined,
   isGood: () => true,
   covers: () => true,
   hasCovered: () => true,

@@ -91,6 +91,7 @@ const FIXES: Readonly<Record<DialCause, string>> = {
   'other-peer': 'correct the id at the end of the address',
   'other-fleet': 'specify the address of a peer in this fleet, or use the root.json of the other fleet',
   'too-old': formatRemedy(WAYS_FORWARD),
+  'expired-ticket': 'renew the ticket of that peer, or specify the address of another peer',
   'no-peer': 'specify an address that a peer listens on, or wait a few seconds if that peer has just started',
   silent: 'start that host, open the port in any firewalls between the hosts, or specify the address of another peer',
   refused: 'start that peer, or specify the address of another peer',
@@ -313,10 +314,13 @@ export class Joining {
     log.info('this peer has joined its fleet')
   }
 
-  /** In a private fleet, returns a connected peer that does not admit this peer, or undefined if there is none. */
+  /**
+   * In a private fleet, returns a connected member that does not admit this peer, or undefined if there is none. A peer that has shown
+   * no valid ticket is itself the reason why the two are no neighbours.
+   */
   refusing(): string | undefined {
     const { core, now } = this.#init
-    const [peer] = core.neighbours.connected
+    const peer = core.neighbours.connected.find((one) => core.admission.admits(one))
     const isAlone = core.roots.trust.isPrivate && core.neighbours.size === 0 && peer !== undefined
     this.#unacceptedAt = isAlone ? (this.#unacceptedAt ?? now()) : null
     return this.#unacceptedAt !== null && now() >= this.#unacceptedAt + ACCEPT_MS ? peer : undefined

@@ -147,6 +147,7 @@ export function reviveStep(cause: string | undefined, place: RemedyPlace): Remed
   if (cause === 'refused') return step('start the peer again', null, place)
   if (cause === 'no-peer')
     return step('restart the peer, because its port accepts connections but nothing responds there', null, place)
+  if (cause === 'expired-ticket') return step('sign and deliver new tickets', upstart`renew`)
   if (cause === 'unknown-name') return step('correct the host name, or its entry in DNS')
   return step(
     'check that the host is up, that the peer is running, and that no firewall drops its packets in either direction'

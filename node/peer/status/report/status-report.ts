@@ -66,6 +66,7 @@ import type {
   RootStatus,
   Status,
   StatusRequest,
+  Unreached,
   VersionUsage
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
@@ -464,7 +465,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = annex
   const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = annex
   const { ports, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
-  const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
+  const failed = isConnected ? findExpiry(peer, record) : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
     name: name ?? null,
@@ -580,6 +581,13 @@ function ticketNumberOf({ roots }: PeerQueries, { ticket }: PeerRecord): number 
 }
 
 /** A peer without an address is never dialled, so it has no recorded failure. A failure is synthesized for it instead. */
+/** A peer whose ticket has expired is connected, but takes no part in the fleet. */
+function findExpiry({ admission }: PeerQueries, { peer }: PeerRecord): Unreached | undefined {
+  const expiry = admission.expiryOf(peer)
+  if (expiry === undefined) return undefined
+  return { cause: 'expired-ticket', text: `its ticket expired at ${new Date(expiry).toISOString()}` }
+}
+
 const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): FailedAddress | undefined =>
   record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
 
