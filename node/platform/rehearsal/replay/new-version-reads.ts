@@ -17,17 +17,33 @@ import { LIVE_DATA } from './unsettled-calls.ts'
 /** An error counts if it occurs this many more times, and the client's own version succeeds before and after each. */
 const RECURRENCES = 3
 
-const UNINFORMED = 'the start or the background work got no replies from other objects, which may be the cause'
+/** A read during which background work has called another object says nothing, so it is sent up to this many times. */
+const ATTEMPTS = 8
+
+const UNINFORMED =
+  'the rehearsal cannot tell whether that is because the start or the background work got no replies from other objects'
 
 type Play = (sample: Sample) => Promise<Observation | undefined>
 type Plan = Pick<RehearsalPlan, 'old' | 'next' | 'declared' | 'isIsolated'>
 
 const hasThrown = (seen: Observation | undefined): boolean => seen?.status === 'ApplicationError'
+/** The read may have waited for a call that the rehearsal cannot attribute to it. */
+export const isDisturbed = (seen: Observation | undefined): boolean =>
+  seen?.status === 'Unavailable' && seen.withheld === undefined
+
+const undisturbed =
+  (play: Play): Play =>
+  async (sample) => {
+    let seen = await play(sample)
+    for (let left = ATTEMPTS - 1; left > 0 && isDisturbed(seen); left--) seen = await play(sample)
+    return seen
+  }
+
 const subjectOf = ({ method, version }: SampledCall): string => `${method}@${version}`
 const placeOf = (call: SampledCall): Place => ({ kind: 'route', name: subjectOf(call) })
 
 export class NewVersionReads {
-  /** Whether the copy may lack data because calls outside of requests were refused. */
+  /** Whether the copy may lack data because calls outside of requests were refused. That excuses nothing, since any timer would then do so. */
   isUninformed = false
   readonly #plan: Plan
   readonly #returned: SampledCall[] = []
@@ -47,8 +63,9 @@ export class NewVersionReads {
     return isCall(sample) && this.#plan.declared.repeatedReads?.[sample.version]?.includes(sample.method) === true
   }
 
-  /** @param read a read that has succeeded on the copy which `play` calls */
-  async repeat(read: SampledCall, play: Play): Promise<void> {
+  /** @param read a read that has succeeded, or has been disturbed, on the copy which `playOnce` calls */
+  async repeat(read: SampledCall, playOnce: Play): Promise<void> {
+    const play = undisturbed(playOnce)
     const { className, version } = currentOf(this.#plan.next)
     const call = { class: className, version, method: read.method, args: read.args }
     const seen = await play(call)
@@ -83,7 +100,7 @@ export class NewVersionReads {
   #excuse(finding: Finding, method: string): Finding {
     const { declared } = this.#plan
     if (isDeclared(declared.changes, method)) return excused(finding, DECLARED)
-    if (this.isUninformed) return excused(finding, UNINFORMED)
-    return mayLackNeeds(this.#plan) ? excused(finding, LACKS_NEEDS) : applyDeclarations(finding, declared)
+    if (mayLackNeeds(this.#plan)) return excused(finding, LACKS_NEEDS)
+    return applyDeclarations(this.isUninformed ? { ...finding, cause: UNINFORMED } : finding, declared)
   }
 }

@@ -33,7 +33,7 @@ import {
   mergePhases,
   type Phase
 } from './evidence.ts'
-import { NewVersionReads } from './new-version-reads.ts'
+import { isDisturbed, NewVersionReads } from './new-version-reads.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
 import { RequestOutput } from './request-output.ts'
 
@@ -379,8 +379,9 @@ export class Replay {
     const play = async (one: Sample): Promise<Observation | undefined> =>
       (await this.#player.play(target, [one])).get(one)
     target.calls?.renewBudget(false)
-    for (const [sample, { outcome }] of lastReads) {
-      if (outcome !== 'success' || !this.#newReads.isRepeatable(sample)) continue
+    for (const [sample, seen] of lastReads) {
+      const mayWork = seen.outcome === 'success' || isDisturbed(seen)
+      if (!mayWork || !this.#newReads.isRepeatable(sample)) continue
       if (performance.now() > endsAt) return void this.#gaps.push({ ...AT_NEW_VERSION, ...NO_TIME })
       await this.#newReads.repeat(sample, play)
       this.#newReads.isUninformed = target.calls?.isUninformed ?? target.outwardCalls() > 0

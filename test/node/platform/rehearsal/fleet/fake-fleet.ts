@@ -18,6 +18,7 @@ export interface Invocation extends Pick<HostCall, 'method' | 'version'> {
   isNew: boolean
   key: string
   ask(method: string, key: string): Promise<unknown>
+  askInBackground: Invocation['ask']
   outward: Outward
 }
 
@@ -45,7 +46,8 @@ function createProcess({ code, start = nothing }: Scenario, { links }: ObjectPla
   }
   const call = async ({ method, version, args, position }: HostCall): Promise<Encoded> => {
     const [key] = args.value as [string]
-    return Encoded.of(await code({ method, version, key, outward, isNew: links.length > 1, ask: askAt(position) }))
+    const asks = { ask: askAt(position), askInBackground: askAt() }
+    return Encoded.of(await code({ method, version, key, outward, isNew: links.length > 1, ...asks }))
   }
   const ended = new Promise(() => undefined)
   return { call, start: () => start(askAt()), health: nothing, serve: nothing, stop: nothing, kill: nothing, ended }

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { describeReport } from '../../../../../node/platform/rehearsal/daemon/results.ts'
+import { summarize } from '../../../../../node/platform/rehearsal/findings.ts'
 import type { FleetReply } from '../../../../../node/platform/rehearsal/fleet/fleet-access.ts'
 import { fail, halting, rehearse, result, type Scenario } from './fake-fleet.ts'
 
@@ -121,12 +122,37 @@ describe('Q49: a read at the new version', function () {
     assert.deepEqual(halting(await rehearse({ code })), [])
   })
 
-  it('does not halt if the start has caught a refused call, because the copy may lack that data', async () => {
+  it('halts although the start has caught a refused call, and says that this may be the cause', async () => {
     const report = await rehearse({ code, declared, start: (ask) => ask('settings', '').catch(() => null) })
-    assert.deepEqual(
-      report.findings.map(({ subject, halts }) => [subject, halts]),
-      [['get@2', false]]
-    )
+    assert.deepEqual(halting(report), ['fails get@2 1'])
+    assert.match(summarize(report.findings[0]!), /cannot tell whether .* got no replies/)
+  })
+
+  /** Returns code whose timer calls another object during every so many reads. */
+  function withTimer(period: number): Scenario['code'] {
+    let reads = 0
+    return async (invocation) => {
+      if (invocation.isNew && reads++ % period === 0) await invocation.askInBackground('beat', '').catch(() => null)
+      return code(invocation)
+    }
+  }
+
+  it('halts although a timer calls another object, also in the middle of some reads', async () => {
+    for (const period of [1_000, 2, 3])
+      assert.deepEqual(halting(await rehearse({ code: withTimer(period), declared })), ['fails get@2 1'], `${period}`)
+  })
+
+  it('is reported as not checked if it may have waited for a call in the background each time', async () => {
+    const report = await rehearse({ code: withTimer(1), declared })
+    assert.deepEqual(halting(report), [])
+    assert.match(report.skipped.join(), /get@2.*, because .* call to another object/)
+  })
+
+  it('is excused by a call of its own that is refused', async () => {
+    const asking: Scenario['code'] = ({ version, key, ask }) => (version === 2 ? ask('store', key).catch(fail) : key)
+    const report = await rehearse({ code: asking, declared, fleet: () => ({ kind: 'withheld', why: 'mutator' }) })
+    assert.deepEqual(report.findings, [])
+    assert.match(report.skipped.join(), /get@2/)
   })
 
   it('may return anything', async () => {
