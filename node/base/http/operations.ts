@@ -7,6 +7,7 @@ export type RequestContent = Pick<RecordedRequest, 'method' | 'target' | 'body'>
 
 const OPERATION = /^[A-Za-z_$][\w$./:-]{0,63}$/
 const MAX_NAMED = 4
+const MAX_NAME_LENGTH = 48
 /** The block strings, strings, comments, names and brackets of a GraphQL document. */
 const TOKEN = /"""(?:\\"""|[\s\S])*?(?:"""|$)|"(?:[^"\\]|\\.)*"?|#[^\n\r]*|[@$]?\w+|[{}():]/g
 
@@ -47,31 +48,65 @@ function messagesIn({ target, headers, body }: RequestContent): unknown[] {
   return isQuery ? [{ query: body }] : [tryParseJson(body)].flat()
 }
 
-/** A persisted query has no document, and is named by its hash or by its operation. */
-function isGraphqlMessage(message: unknown): boolean {
-  const { operationName, query, extensions } = Object(message) as Record<string, unknown>
-  if (typeof query === 'string') return namesInQuery(query).length > 0
-  return typeof operationName === 'string' || Object(extensions).persistedQuery !== undefined
+/** Other APIs also have a field `query` or `id`, for example to save a search, but then they have further fields. */
+const GRAPHQL_FIELDS: ReadonlySet<string> = new Set([
+  'query',
+  'operationName',
+  'variables',
+  'extensions',
+  'id',
+  'doc_id',
+  'documentId'
+])
+const GRAPHQL_PATH = /^[^?]*\b(graphql|gql)\b/i
+
+const hasOnlyGraphqlFields = (message: unknown): boolean =>
+  Object.keys(Object(message)).every((field) => GRAPHQL_FIELDS.has(field))
+
+/** Returns the id of a persisted document. A lone id is common in other APIs too, so the variables or the path must confirm it. */
+function findDocumentId(message: unknown, target: string): string | undefined {
+  const { id, doc_id, documentId, variables, extensions } = Object(message) as Record<string, unknown>
+  const { persistedQuery } = Object(typeof extensions === 'string' ? tryParseJson(extensions) : extensions)
+  const given: unknown = persistedQuery?.sha256Hash ?? documentId ?? doc_id ?? id
+  const name = typeof given === 'string' || typeof given === 'number' ? String(given) : undefined
+  if (persistedQuery !== undefined) return name ?? ''
+  const isConfirmed = variables !== undefined || GRAPHQL_PATH.test(target)
+  return isConfirmed && hasOnlyGraphqlFields(message) ? name : undefined
 }
 
-export const isGraphql = (request: RequestContent): boolean => messagesIn(request).some(isGraphqlMessage)
+/** A persisted query has no document, and is named by its operation or by its id. Returns no name for another protocol. */
+function namesInGraphql(message: unknown, target: string): string[] {
+  const { operationName, query } = Object(message) as Record<string, unknown>
+  const names = typeof query === 'string' ? namesInQuery(query) : undefined
+  if (names?.length === 0) return []
+  if (typeof operationName === 'string' && operationName !== '') return [operationName]
+  return names ?? [findDocumentId(message, target) ?? []].flat()
+}
 
-const HINT_IN_TARGET = /[?&](query|operationName|extensions)=/
-const HINT_IN_BODY = /"(query|operationName|persistedQuery)"|^\s*(\{\s*[\w.#]|query|mutation|fragment|#)/
+/** Returns the names of a request's GraphQL operations, joined with "+", or undefined if it is no GraphQL request. */
+export function graphqlOperationOf(request: RequestContent): string | undefined {
+  const names = new Set(messagesIn(request).flatMap((message) => namesInGraphql(message, request.target)))
+  if (names.size === 0) return undefined
+  // Clients choose these names, which become part of a route.
+  const plain = [...names].map((name) => name.slice(0, MAX_NAME_LENGTH).replaceAll(/\W/g, '_'))
+  return plain.sort().slice(0, MAX_NAMED).join('+')
+}
+
+export const isGraphql = (request: RequestContent): boolean => graphqlOperationOf(request) !== undefined
+
+const HINT_IN_TARGET = /[?&](query|operationName|extensions|variables)=/
+const HINT_IN_BODY = /"(query|operationName|persistedQuery|variables)"|^\s*(\{\s*[\w.#]|query|mutation|fragment|#)/
 
 /** Rules out most other requests without parsing them. @param body is undefined while it is unknown */
 export function mayBeGraphql(method: string, target: string, body?: Buffer): boolean {
-  if (HINT_IN_TARGET.test(target)) return true
+  if (HINT_IN_TARGET.test(target) || GRAPHQL_PATH.test(target)) return true
   return method === 'POST' && (body === undefined || HINT_IN_BODY.test(body.toString('latin1')))
 }
-
-/** Other APIs also have a field `query`, for example to save a search, but then they have further fields. */
-const GRAPHQL_FIELDS: ReadonlySet<string> = new Set(['query', 'operationName', 'variables', 'extensions', 'id'])
 
 /** A persisted query has no document, so it may be a mutation. */
 function isQueryMessage(message: unknown): boolean {
   const { operationName, query } = Object(message) as Record<string, unknown>
-  if (Object.keys(Object(message)).some((field) => !GRAPHQL_FIELDS.has(field))) return false
+  if (!hasOnlyGraphqlFields(message)) return false
   if (typeof query !== 'string' || namesInQuery(query).length === 0) return false
   let depth = 0
   const outermost = tokensOf(query).filter((token) => {

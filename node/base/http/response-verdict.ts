@@ -17,6 +17,8 @@ export interface ResponseVerdict {
   readonly outcome: 'success' | 'refusal' | 'failure'
   /** The words that follow the status, if the status hides the outcome. They are part of released ids of findings. */
   readonly detail?: 'to the same URL' | 'with only GraphQL errors'
+  /** Set if resolvers have raised those errors. Their labels differ between servers, so a refusal may be a crash too. */
+  readonly isFromResolvers?: true
 }
 
 interface GraphqlResult {
@@ -49,6 +51,8 @@ function hasFault({ data, errors }: GraphqlResult): boolean {
   })
 }
 
+const hasPath = ({ errors }: GraphqlResult): boolean => errors.some((error) => Array.isArray(Object(error).path))
+
 /** Whether a body can change a verdict. This test is cheap enough for every response. */
 export const mayHideErrors = (body: Buffer | undefined): body is Buffer => body?.includes('"errors"') === true
 
@@ -71,5 +75,6 @@ export function judgeResponse(
   const results = listEmptyResults(request, response)
   if (results.length === 0) return { outcome: 'success' }
   const hasFailed = results.some(hasFault) && isFailing(INTERNAL_ERROR)
-  return { outcome: hasFailed ? 'failure' : 'refusal', detail: 'with only GraphQL errors' }
+  const verdict = { outcome: hasFailed ? 'failure' : 'refusal', detail: 'with only GraphQL errors' } as const
+  return results.every(hasPath) && isFailing(INTERNAL_ERROR) ? { ...verdict, isFromResolvers: true } : verdict
 }

@@ -13,6 +13,8 @@ export interface HttpFacts {
   method?: string
   target: string
   status: number | undefined
+  /** A GraphQL operation that has returned data, or only the errors of its resolvers. */
+  operation?: { name: string; hasData: boolean } | undefined
 }
 
 /** Counts the calls that one process receives for one version. */

@@ -13,11 +13,18 @@
 import { CallError } from '../../../src/errors.ts'
 import { decompress } from '../../base/http/decompress.ts'
 import type { Headers } from '../../base/http/message.ts'
-import { mayBeGraphql } from '../../base/http/operations.ts'
+import { graphqlOperationOf, mayBeGraphql, type RequestContent } from '../../base/http/operations.ts'
 import { writtenBody } from '../../base/http/recorded-request.ts'
 import { isRedirect } from '../../base/http/redirect-loop.ts'
 import { judgeResponse, mayHideErrors, type ResponseVerdict } from '../../base/http/response-verdict.ts'
-import { ABANDONED_MS, Abandonment, type CallCounter, hangError, isCancellation } from './call-counter.ts'
+import {
+  ABANDONED_MS,
+  Abandonment,
+  type CallCounter,
+  type HttpFacts,
+  hangError,
+  isCancellation
+} from './call-counter.ts'
 
 /**
  * A service that sends nothing for this long is considered hung, even if the client keeps waiting. The value is half the soak
@@ -145,7 +152,7 @@ export class RequestWatch {
       this.bodies.request.discard()
       this.bodies.response.discard()
     }
-    const failure = response.error ?? this.#findFailure(response)
+    const failure = response.error ?? this.#findFailureInHead(response)
     if (failure !== undefined || response.isEndless) this.#count(failure, this.#durationMs)
   }
 
@@ -164,24 +171,43 @@ export class RequestWatch {
     // A disconnect after the response head is not a failure. Disconnecting is the normal way to end a stream, and many clients
     // read only the head.
     const outcome = this.#response !== undefined && isCancellation(error) ? undefined : error
-    this.#count(outcome ?? this.#findFailureInBody(), this.#durationMs ?? now - this.#progressAt)
+    const durationMs = this.#durationMs ?? now - this.#progressAt
+    if (outcome === undefined) this.#countByBody(durationMs)
+    else this.#count(outcome, durationMs)
   }
 
-  #findFailureInBody(): CallError | undefined {
-    const received = this.bodies?.response.read()
-    if (this.#isCounted || this.#response === undefined || !received?.length) return undefined
-    const encoding = this.#response.readHeaders?.('response').find(([name]) => /^content-encoding$/i.test(name))
+  #countByBody(durationMs: number): void {
+    const response = this.#response
+    const sent = this.#isCounted ? undefined : this.bodies?.request.read()
+    const isExamined = sent !== undefined && mayBeGraphql(this.#method, this.#target, sent)
+    if (!isExamined || response === undefined || response.status >= 300) return this.#count(undefined, durationMs)
+    const request = { ...this.line, headers: response.readHeaders?.('request') ?? [], body: writtenBody(sent) }
+    const verdict = this.#judge(request, response, this.#readResponseBody(response))
+    // An invalid request, or a persisted query that the server has forgotten, has not reached the operation.
+    const hasData = verdict.outcome === 'success'
+    const name = hasData || verdict.isFromResolvers ? graphqlOperationOf(request) : undefined
+    this.#count(this.#failureOf(verdict, response), durationMs, name === undefined ? undefined : { name, hasData })
+  }
+
+  #readResponseBody({ readHeaders }: WatchedResponse): Buffer | undefined {
+    const received = this.bodies!.response.read()
+    if (received.length === 0) return undefined
+    const encoding = readHeaders?.('response').find(([name]) => /^content-encoding$/i.test(name))
     const body = decompress(received, encoding?.[1] ?? '', MAX_EXAMINED_BYTES)
-    return mayHideErrors(body) ? this.#findFailure(this.#response, body) : undefined
+    return mayHideErrors(body) ? body : undefined
   }
 
-  #findFailure({ status, readHeaders = () => [] }: WatchedResponse, body?: Buffer): CallError | undefined {
-    const needsHeaders = body !== undefined || isRedirect(status)
-    const headersOf = (side: 'request' | 'response'): Headers => (needsHeaders ? readHeaders(side) : [])
-    const sent = body && writtenBody(this.bodies!.request.read())
-    const request = { method: this.#method, target: this.#target, headers: headersOf('request'), body: sent }
-    const response = { status, headers: headersOf('response'), body }
-    const { outcome, detail } = judgeResponse(request, response, (one) => this.#counter.failureOf(one) !== undefined)
+  #findFailureInHead(response: WatchedResponse): CallError | undefined {
+    const headers = isRedirect(response.status) ? (response.readHeaders?.('request') ?? []) : []
+    return this.#failureOf(this.#judge({ ...this.line, headers }, response), response)
+  }
+
+  #judge(request: RequestContent, { status, readHeaders }: WatchedResponse, body?: Buffer): ResponseVerdict {
+    const headers = isRedirect(status) ? (readHeaders?.('response') ?? []) : []
+    return judgeResponse(request, { status, headers, body }, (one) => this.#counter.failureOf(one) !== undefined)
+  }
+
+  #failureOf({ outcome, detail }: ResponseVerdict, { status }: WatchedResponse): CallError | undefined {
     if (outcome !== 'failure') return undefined
     return detail === undefined ? this.#counter.failureOf(status) : HIDDEN_FAILURES[detail]
   }
@@ -193,13 +219,14 @@ export class RequestWatch {
     if (this.#counter.failureOf(GATEWAY_TIMEOUT) !== undefined) this.#count(toError(waitedMs), waitedMs)
   }
 
-  #count(error: unknown, durationMs: number): void {
+  #count(error: unknown, durationMs: number, operation?: HttpFacts['operation']): void {
     if (this.#isCounted) return
     this.#isCounted = true
     this.#counter.count(error, this.#isLongPoll ? undefined : durationMs, {
       method: this.#method,
       target: this.#target,
-      status: this.#response?.status
+      status: this.#response?.status,
+      ...(operation && { operation })
     })
   }
 }

@@ -1,7 +1,13 @@
 /** What a peer publishes in its annex about the calls of each object (SPEC S52). */
 import { z } from 'zod'
 import { countSchema as count, versionSchema } from '../../names.ts'
-import type { BrokenRoute, CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
+import {
+  type BrokenRoute,
+  type CallCounts,
+  type Figures,
+  failureRate,
+  MANY_FAILED
+} from '../../schedule/traffic-comparison.ts'
 import { byObjectSchema, lenient } from './record.ts'
 
 /** The calls of the same peer before its upgrade. A baseline that an earlier release stored has only the two counts. */
@@ -52,6 +58,8 @@ export interface TrafficReport {
   readonly awaitsOnlyRoute?: true | undefined
   /** Set if the failing routes had served well at this version. */
   readonly hadWorked?: true | undefined
+  /** Set if an older host was serving well during the failures. Once the visitors have left, that host no longer shows it. */
+  readonly hadWitness?: true | undefined
   /** Set just after the routes that failed have worked again. */
   readonly hasRecovered?: true | undefined
   /**
@@ -64,6 +72,15 @@ export interface TrafficReport {
   /** Set if an application had served requests before its alarm, and the failures are not yet known to last. */
   readonly mayPass?: true | undefined
   readonly routeFindings?: RouteFindings | undefined
+}
+
+/** This many successful requests show that a version can serve requests. */
+export const WITNESS_SUCCESSES = 10
+
+/** Whether a host shows that requests can succeed at present, so that nothing which all hosts use is down. */
+export function isWitness({ served, perSecond, recent }: TrafficReport): boolean {
+  if (perSecond === 0 || failureRate(recent) >= MANY_FAILED) return false
+  return served - recent.failed >= WITNESS_SUCCESSES
 }
 
 const amount = z.number().min(0).max(1e12)
@@ -116,6 +133,7 @@ const reportSchema = z.object({
   route: lenient(routeSchema),
   awaitsOnlyRoute: lenient(z.literal(true)),
   hadWorked: lenient(z.literal(true)),
+  hadWitness: lenient(z.literal(true)),
   hasRecovered: lenient(z.literal(true)),
   requests: lenient(figuresSchema),
   onlyAbandoned: lenient(z.literal(true)),

@@ -165,8 +165,13 @@ export class ServedCalls {
   #countRoute(object: string, served: Served, http: HttpFacts, error: unknown, kind: RequestKind | undefined): void {
     const { attempt, version, process } = served
     if (process?.application === undefined) return
-    const { method = 'GET', target, status } = http
+    const { method = 'GET', target, status, operation } = http
     const route = routeOf(method, target)
+    // No label tells a crash from a refusal, but the guard can tell that an operation no longer returns data.
+    if (operation !== undefined) {
+      const outcome = operation.hasData ? 'worked' : 'failed'
+      this.#init.metrics.onRouteEnded?.(object, attempt, `${route}/#${operation.name}`, outcome, process.maskSecrets)
+    }
     if (kind === 'rejected' || kind === 'accepted')
       this.#init.metrics.onResponse?.(object, attempt, route, kind === 'rejected', process.maskSecrets)
     const outcome = judgeRequest(method, status, error, process)
@@ -190,10 +195,16 @@ export class ServedCalls {
 }
 
 /** Returns undefined if the request has failed, or if the author has decided which statuses are failures. */
-function kindOf({ target, status }: HttpFacts, error: unknown, process: Served['process']): RequestKind | undefined {
+function kindOf(
+  { target, status, operation }: HttpFacts,
+  error: unknown,
+  process: Served['process']
+): RequestKind | undefined {
   const path = process?.healthPath ?? DEFAULT_HEALTH_PATH
   if (target.startsWith(path) && (target.length === path.length || target[path.length] === '?')) return 'probe'
   if (error !== undefined || status === undefined || process?.failureStatuses !== undefined) return undefined
+  // Only an application has routes, by which its operations are judged one by one.
+  if (operation?.hasData === false && process?.application === undefined) return 'rejected'
   return status >= 400 && status < 500 ? 'rejected' : 'accepted'
 }
 

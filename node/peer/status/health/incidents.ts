@@ -1,6 +1,6 @@
 /** Presents a status as the input of `findSuspect`, and writes the answers into the status. It judges nothing itself. */
-import type { TrafficReport } from '../../../../src/overlay/protocol/traffic-report.ts'
-import { type CallCounts, failureRate, MANY_FAILED, mostlyFails } from '../../../../src/schedule/traffic-comparison.ts'
+import { isWitness, type TrafficReport, WITNESS_SUCCESSES } from '../../../../src/overlay/protocol/traffic-report.ts'
+import { type CallCounts, mostlyFails } from '../../../../src/schedule/traffic-comparison.ts'
 import { isOldCodeCrashing, listRunning } from '../applications/migration-runs.ts'
 import type { RunStatus } from '../applications/run-status.ts'
 import type { Problem } from '../problems/problem.ts'
@@ -12,18 +12,13 @@ import type { HaltStatus } from '../report/traffic-status.ts'
 import { findCase, healthOf } from './fleet-health.ts'
 import { findSuspect, type HostSigns, type Incident } from './suspect.ts'
 
-/** This many successful requests show that a version can serve requests. */
-const WITNESS_SUCCESSES = 10
-
 type IsExplained = (peer: string, object: string) => boolean
 
 const countSuccesses = ({ calls, failed }: CallCounts): number => calls - failed
 
 function readTraffic(report: TrafficReport | undefined): HostSigns['traffic'] {
   if (report === undefined) return 'unreported'
-  const { served, perSecond, recent } = report
-  if (perSecond === 0 || failureRate(recent) >= MANY_FAILED) return undefined
-  return served - recent.failed >= WITNESS_SUCCESSES ? 'witness' : undefined
+  return isWitness(report) ? 'witness' : undefined
 }
 
 function hadWorked(report: TrafficReport | undefined): boolean {
@@ -67,6 +62,7 @@ function readHosts(status: Status, object: string, isExplained: IsExplained): Ho
         isExplained: isExplained(host.peer, object),
         traffic: readTraffic(host.traffic[object]),
         hadWorked: hadWorked(host.traffic[object]),
+        hadWitness: host.traffic[object]?.hadWitness === true,
         mayPass: host.traffic[object]?.mayPass === true,
         crashingWorker: readWorkers(host, object),
         failsAfterRun: host.oldCodeFailures?.[object]?.version === version || isOldCodeCrashing(status, host, object)

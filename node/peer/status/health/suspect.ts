@@ -17,6 +17,8 @@ export interface HostSigns {
   traffic?: 'witness' | 'unreported' | undefined
   /** Whether the requests that fail now had worked at this version. */
   hadWorked?: boolean
+  /** Whether an older host was a witness while those requests failed. */
+  hadWitness?: boolean
   /** Whether the version had served requests before its failures, and those are not yet known to last. */
   mayPass?: boolean
   /** Set while a worker keeps crashing. `steady` means that it had run well before. */
@@ -123,7 +125,8 @@ function compareHosts(incident: Incident, affected: Hosts): Ground {
   if (affected.length === 1 && healthy.length > 0) return 'no witness'
   // A shared dependency is not the cause if hosts on older versions succeed at the very thing that fails here.
   const vouches = affected.some(hasBadCalls) ? isWitness : isHealthy
-  if (!worksElsewhere && listOlder(incident).some(vouches)) return 'only this version'
+  const isVouched = listOlder(incident).some(vouches) || affected.some(({ hadWitness }) => hadWitness)
+  if (!worksElsewhere && isVouched) return 'only this version'
   // A good version has stayed up before.
   const workedBefore = (host: HostSigns): boolean => host.hadWorked === true || (isGood && cannotStayUp(host))
   return affected.every(workedBefore) ? 'worked before' : 'only this version'

@@ -7,18 +7,20 @@ import type { Worse } from '../../../schedule/schedule.ts'
 import { type CallCounts, failsMore, mostlyFails } from '../../../schedule/traffic-comparison.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { RouteCalls } from '../../protocol/route-window.ts'
-import type { TrafficReport } from '../../protocol/traffic-report.ts'
-import { showsFailures } from './incident.ts'
+import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
+import { isDeserted, LEAST_VISITS, showsFailures } from './incident.ts'
 import { countSuccesses, indexRoutes, type RouteTable } from './route-table.ts'
 import { OUTAGE_MS } from './route-watch.ts'
-import type { AlarmAge } from './traffic-history.ts'
+import type { AlarmAge, TrafficHistory } from './traffic-history.ts'
 
 export interface AlarmWindow extends CallCounts {
   readonly routes: readonly RouteCalls[]
   readonly ms: number
 }
 
-const LASTING: AlarmAge = { isLasting: true }
+export const LASTING: AlarmAge = { isLasting: true }
+/** A quiet site is given this long at most for a visitor to show that it has recovered. */
+const MAX_SILENCE_MS = 5 * 60_000
 
 /** If the version has never served requests successfully, its failures count as lasting from the start. */
 export const beginAlarm = (hasServedRequests: boolean): AlarmAge =>
@@ -47,6 +49,17 @@ export function ageAlarm(
   const later = { calls: age.later.calls + calls, failed: age.later.failed + failed }
   const isLasting = mostlyFails(later) || (before !== undefined && failsMore(later, before, limits))
   return isLasting ? LASTING : { ...age, later }
+}
+
+/**
+ * Silence is no recovery. Returns the Unix time from which failures count as lasting unless visitors come, or infinity. Several times
+ * as many visitors must be overdue as would have shown a recovery.
+ */
+export function findLastingTime(history: TrafficHistory, baseline: Baseline | undefined): number {
+  if (!isDeserted(history)) return Number.POSITIVE_INFINITY
+  const overdueMs = (3 * LEAST_VISITS * 1000) / (baseline?.perSecond ?? 0)
+  const lastFailureAt = Math.max(...history.failedRoutes!.map(({ at }) => at))
+  return lastFailureAt + shortened(Math.max(OUTAGE_MS, Math.min(overdueMs, MAX_SILENCE_MS)))
 }
 
 export const markBrief = ({ mayPass: _, ...report }: TrafficReport, age: AlarmAge | undefined): TrafficReport =>

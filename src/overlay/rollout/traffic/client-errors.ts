@@ -88,8 +88,8 @@ export function addResponses(
   return { recent, loss, usual, ms, hasJumped: loss >= 0 && mostlyFails(recent) && failsMore(recent, before) }
 }
 
-export const describeJump = (before: CallCounts): string =>
-  `most responses have a 4xx status, compared with ${formatPercent(Number(failureRate(before).toPrecision(2)))} before the upgrade`
+export const describeJump = (before: CallCounts, hasRoutes: boolean): string =>
+  `most responses have a 4xx status${hasRoutes ? '' : ' or only GraphQL errors'}, compared with ${formatPercent(Number(failureRate(before).toPrecision(2)))} before the upgrade`
 
 /** Returns the counts for the baseline of the next version. */
 export const usualClientErrors = ({ usual }: ClientErrors): CallCounts => ({

@@ -12,10 +12,15 @@ import type { RouteIds } from './route-names.ts'
 import { countSuccesses, NO_ROUTES } from './route-table.ts'
 import { figuresIn, restartRecent, type TrafficHistory } from './traffic-history.ts'
 
+/** Fewer requests than this say nothing about the error rate. */
+export const LEAST_VISITS = 10
 const NO_CALM = { ...NO_CALLS, ms: 0 }
 
 export interface RoutedWindow extends CallSample {
   readonly routes: readonly RouteCalls[]
+  readonly probes: number
+  /** Whether an older host is serving well. */
+  readonly hasWitness: boolean
   readonly ms: number
   /** When the window ended, in Unix milliseconds. */
   readonly at: number
@@ -57,8 +62,10 @@ export function followRoutes(
   const isNews = isFailing && window.failed > 0
   const figures = isNews && !isDiluted ? measured : held
   const calm = window.failed > 0 ? NO_CALM : { ...addSamples(calmBefore, window), ms: calmBefore.ms + window.ms }
-  if (findOpenRoute(failedRoutes) !== undefined)
-    return { ...plain, failedRoutes, incident: { state: 'open', figures, calm, retries: incident?.retries } }
+  const visits = window.failed > 0 ? 0 : (incident?.visits ?? 0) + window.calls - window.probes
+  const hadWitness = window.failed > 0 ? window.hasWitness : incident?.hadWitness
+  const open = { state: 'open', figures, calm, visits, hadWitness, retries: incident?.retries } as const
+  if (findOpenRoute(failedRoutes) !== undefined) return { ...plain, failedRoutes, incident: open }
 
   const recovered = { failedRoutes, incident: { state: 'recovered', figures, calm } } as const
   if (calm.calls > 0 && haveRecovered(failedRoutes)) return { ...restartRecent(plain, calm), ...recovered }
@@ -82,6 +89,17 @@ export function excuseRoutes(history: TrafficHistory, failing: readonly string[]
 /** Whether the error rate is normal, and the alarm stays open only because some routes have not worked again. */
 export function awaitsOnlyRoutes({ incident, ...plain }: TrafficHistory, baseline: Baseline | undefined): boolean {
   return incident !== undefined && !showsFailures({ ...figuresIn(plain, baseline), baseline })
+}
+
+/**
+ * Whether a route that once worked has failed, and hardly anybody has come since. Health checks then make the error rate look normal,
+ * although nothing has recovered. Any visitor can make a made-up page fail, so such a page does not count.
+ */
+export function isDeserted({ incident, failedRoutes = [], routeTable = NO_ROUTES }: TrafficHistory): boolean {
+  if (incident?.state !== 'open' || (incident.visits ?? incident.calm.calls) >= LEAST_VISITS) return false
+  const open = findOpenRoute(failedRoutes)
+  const hasWorkedSince = failedRoutes.some(({ route, after }) => route === open && after > 0)
+  return !hasWorkedSince && countSuccesses(routeTable.routes.find(({ route }) => route === open)) > 0
 }
 
 /** Ends an alarm that is only waiting for routes, because nobody may ever request them again. */

@@ -39,13 +39,13 @@ import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
 import { TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
-import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
+import { type Baseline, isWitness, type RouteFindings, type TrafficReport } from '../../protocol/traffic-report.ts'
 import type { ObjectRecord } from '../../protocol/version-vector.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import { addFailures, markAbandoned } from './abandoned-requests.ts'
-import { type AlarmWindow, ageAlarm, beginAlarm, markBrief } from './brief-failures.ts'
+import { type AlarmWindow, ageAlarm, beginAlarm, findLastingTime, LASTING, markBrief } from './brief-failures.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { expireRoutes, findOpenRoute, hadWorked } from './failed-routes.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
@@ -55,6 +55,7 @@ import {
   dismissRoutes,
   excuseRoutes,
   followRoutes,
+  isDeserted,
   showsFailures
 } from './incident.ts'
 import { askOlderHosts, listUncheckedWords, tellCanaries, toFindings } from './route-findings.ts'
@@ -291,13 +292,15 @@ export class ObjectTraffic {
     this.#history = { ...this.#history, requests: sum }
   }
 
-  #followRoutes({ calls, failed, durations = [], routes }: EventOf<'measured'>, ms: number): void {
+  #followRoutes({ calls, failed, probes = 0, durations = [], routes }: EventOf<'measured'>, ms: number): void {
     if (this.#history.clientErrors?.hasJumped === true) {
       // The routes do not count 4xx responses as failures.
       const { incident: _, ...plain } = this.#history
       this.#history = plain
     } else if (routes !== undefined) {
-      const window = { calls, failed, durations, routes, ms, at: this.#context.unixTime() }
+      const { version } = this.#owner.state.current!
+      const hasWitness = this.#listNeighbourReports().some((one) => one.version < version && isWitness(one))
+      const window = { calls, failed, probes, hasWitness, durations, routes, ms, at: this.#context.unixTime() }
       const isPublished = this.#published !== undefined && showsFailures(this.#published)
       const known = this.#history.failedRoutes
       if (known !== undefined && !this.#isGuarding)
@@ -320,13 +323,29 @@ export class ObjectTraffic {
         ? beginAlarm(this.hasServedRequests)
         : ageAlarm(known, window, routeTable, { before: baseline, limits: this.#demands.worse })
     this.#history = { ...this.#history, alarmAge }
-    if (!alarmAge.isLasting || this.#published?.mayPass !== true) return
+    if (alarmAge.isLasting) this.#publishLasting(now)
+  }
+
+  #publishLasting(now: number): void {
+    if (this.#published?.mayPass !== true) return
     this.#persist(now)
     this.#publish(this.#published, true)
   }
 
-  #countRoutes({ routes: window, fault }: EventOf<'measured'>): void {
+  /** Failures that visitors have fled from cannot age with further requests. Returns the time of the next review. */
+  #reviewSilence(now: number): number {
+    if (this.#published?.mayPass !== true) return NEVER
+    const leftMs = findLastingTime(this.#history, this.#baseline) - this.#context.unixTime()
+    if (leftMs > 0) return now + leftMs
+    this.#history = { ...this.#history, alarmAge: LASTING }
+    this.#publishLasting(now)
+    return NEVER
+  }
+
+  #countRoutes({ routes: window, failed, fault: error }: EventOf<'measured'>): void {
     if (window === undefined) return
+    // Only the route of a GraphQL operation can fail although no request has.
+    const fault = failed === 0 ? 'the operation returns only errors' : error
     const { host, state } = this.#owner
     const known = this.#history.routeTable ?? NO_ROUTES
     const reported = host.releases.halts?.findOwnTraffic(state.object, state.current!.entry)
@@ -469,7 +488,9 @@ export class ObjectTraffic {
     const { clientErrors: known, routeTable } = this.#history
     const clientErrors = addResponses(known, window, before, this.#demands.soakMs, routeTable)
     this.#history = { ...this.#history, clientErrors }
-    return clientErrors.hasJumped ? { failed: failed + rejected, fault: describeJump(before!) } : measured
+    return clientErrors.hasJumped
+      ? { failed: failed + rejected, fault: describeJump(before!, responses !== undefined) }
+      : measured
   }
 
   /** An operator has ordered a restart. */
@@ -585,7 +606,7 @@ export class ObjectTraffic {
   /** Publishes the figures if that is due. Returns the time of the next run. */
   tick(now: number): number {
     this.#excuseRoutes(now)
-    return Math.min(this.#reviewFigures(now), this.#reviewRoutes(now))
+    return Math.min(this.#reviewFigures(now), this.#reviewRoutes(now), this.#reviewSilence(now))
   }
 
   #excuseRoutes(now: number): void {
@@ -742,13 +763,14 @@ const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
   baseline === undefined ? { before: null, baseline: null } : { before: pickCounts(baseline), baseline }
 
-const CAUSE_FIELDS = ['fault', 'route', 'hadWorked', 'awaitsOnlyRoute'] as const
+const CAUSE_FIELDS = ['fault', 'route', 'hadWorked', 'hadWitness', 'awaitsOnlyRoute'] as const
 type Cause = Pick<TrafficReport, (typeof CAUSE_FIELDS)[number]>
 
-const pickCause = ({ fault, route, hadWorked, awaitsOnlyRoute }: Cause): Cause => ({
+const pickCause = ({ fault, route, hadWorked, hadWitness, awaitsOnlyRoute }: Cause): Cause => ({
   ...(fault && { fault }),
   ...(route && { route }),
   ...(hadWorked && { hadWorked }),
+  ...(hadWitness && { hadWitness }),
   ...(awaitsOnlyRoute && { awaitsOnlyRoute })
 })
 
@@ -759,11 +781,13 @@ function causeIn(history: TrafficHistory, baseline: Baseline | undefined): Cause
   const { fault, failedRoutes = [], incident, routeTable } = history
   if (incident === undefined) return pickCause({ fault })
   const route = findAwaitedRoute(history)
+  const isNormal = awaitsOnlyRoutes(history, baseline) && !isDeserted(history)
   return pickCause({
     fault,
     route: route && maskRoute(route, routeTable?.words),
     hadWorked: hadWorked(failedRoutes) || undefined,
-    awaitsOnlyRoute: (route !== undefined && awaitsOnlyRoutes(history, baseline)) || undefined
+    hadWitness: (incident.hadWitness && isDeserted(history)) || undefined,
+    awaitsOnlyRoute: (route !== undefined && isNormal) || undefined
   })
 }
 

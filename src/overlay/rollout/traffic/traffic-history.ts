@@ -96,6 +96,10 @@ interface Incident {
   readonly figures: { recent: Figures; usual?: Figures }
   /** The calls since the last failure. */
   readonly calm: Period
+  /** How many of them were not health checks. It is missing in an alarm that upstart-peer 0.11.0 has stored. */
+  readonly visits?: number
+  /** Whether an older host was serving well at the last failure. */
+  readonly hadWitness?: boolean | undefined
   /** The version's retry count as last seen while the incident was open, from which a new retry is detected. */
   readonly retries?: number | undefined
 }

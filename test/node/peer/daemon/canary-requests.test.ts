@@ -87,7 +87,10 @@ describe('4xx responses of a canary', () => {
     assert.equal(fleet.follower.version, 1)
     const [halt] = trafficStatusOf(fleet.network.peer(FOLLOWER).queries).halts
     assert.equal(halt?.cause, 'errors')
-    assert.match(halt!.text, /most responses have a 4xx status, compared with 5% before the upgrade/)
+    assert.match(
+      halt!.text,
+      /most responses have a 4xx status or only GraphQL errors, compared with 5% before the upgrade/
+    )
 
     fleet.network.restart(CANARY)
     fleet.serve(2 * MINUTE_WINDOWS, [[8, 400]])

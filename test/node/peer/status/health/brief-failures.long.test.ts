@@ -50,6 +50,34 @@ describe('a higher error rate of a canary that has served requests', () => {
     assert.deepEqual(listHalts(shop.serve(1, FAILS, BEFORE)), [['errors', true]])
   })
 
+  const deserted = (): Shop => halted({ ...HEALTH, 'GET /orders/7': [200, 500] })
+
+  for (const [what, left] of Object.entries({ nothing: {}, 'health checks': HEALTH }))
+    it(`S63: makes the version the suspect if the visitors leave, and ${what} remain`, () => {
+      const shop = deserted().serve(1, { ...left, 'GET /favicon.ico': [1, 200] }, BEFORE)
+      assert.deepEqual(listHalts(shop), [['errors', false]])
+      assert.deepEqual(listHalts(shop.serve(MINUTE, left)), [['errors', true]])
+      assert.equal(readOutcome(shop.status(), '2').suspect, 'version')
+      assert.deepEqual(listHalts(shop.serve(10 * MINUTE, left)), [['errors', true]])
+    })
+
+  it('S63: rolls nothing back if the old version had failed too before the visitors left', () => {
+    const shop = new Shop(true, BEFORE).serve(5, BEFORE).serve(4, { 'GET /orders/7': [200, 500] })
+    assert.deepEqual(listHalts(shop.serve(6 * MINUTE, {})), [['shared-errors', false]])
+  })
+
+  it('S63: rolls nothing back if the failed page has worked again before the visitors leave', () => {
+    const shop = deserted()
+      .serve(1, QUIET, BEFORE)
+      .serve(6 * MINUTE, HEALTH, BEFORE)
+    assert.ok(listHalts(shop).every(([, blamesVersion]) => !blamesVersion))
+  })
+
+  it('S63: rolls nothing back if a made-up page fails before the visitors leave', () => {
+    const shop = halted({ 'GET /old/admin/setup.php': [200, 500] }).serve(6 * MINUTE, HEALTH, BEFORE)
+    assert.deepEqual(listHalts(shop), [['route', false]])
+  })
+
   it('S63: rolls nothing back if it passes', () => {
     assert.deepEqual(follow(halted(), BEFORE), ['done', 'none'])
   })

@@ -8,9 +8,11 @@ import { WINDOW_MS } from '../../../../../src/overlay/protocol/call-sample.ts'
 import { canary, guard } from '../../../../../src/schedule/dsl.ts'
 import { HOSTS, ServiceHosts } from '../../../../src/overlay/rollout/service-hosts.ts'
 
+/** The JSON of a request and of its response. */
+type Bodies = readonly [request: unknown, response: unknown]
 type Host = (typeof HOSTS)[number]
 /** The number of requests in a window and their status, by method and path. A client that has `left` got no response. */
-export type Requests = Record<string, readonly [count: number, status: number | 'left']>
+export type Requests = Record<string, readonly [count: number, status: number | 'left', bodies?: Bodies]>
 
 export const MINUTE = 60_000 / WINDOW_MS
 export const GOOD: Requests = { 'GET /orders/7': [10, 200] }
@@ -57,10 +59,12 @@ export class Shop extends ServiceHosts {
     const metrics = new CallMetrics({ post: (event) => this.network.step(host, event), quoteError: () => this.error })
     const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: Date.now })
     const counter = served.counterOf('Shop', { ...current, process: this.process }, 1)
-    for (const [line, [count, status]] of Object.entries(requests))
+    for (const [line, [count, status, bodies]] of Object.entries(requests))
       for (let sent = 0; sent < count; sent++) {
         const [method, target] = line.split(' ')
         const watch = new RequestWatch(counter, 0, target, method)
+        if (bodies) watch.bodies?.request.add(Buffer.from(JSON.stringify(bodies[0])))
+        if (bodies) watch.bodies?.response.add(Buffer.from(JSON.stringify(bodies[1])))
         if (status === 'left') watch.onAbandoned(3_000)
         else watch.onResponse({ status, hasLength: true, isEndless: false }, 1)
         watch.end(status === 'left' ? LEFT : undefined, 1)
