@@ -1,14 +1,17 @@
 /** The API for programs that embed a peer, or that call a fleet without being a peer. */
 
 import { type Logger, pino } from 'pino'
+import type { ProvidedFunctions } from '../src/versions/author-api.ts'
 import { parseOptions } from './peer/config/options.ts'
 import type { Configuration } from './peer/config/settings.ts'
+import { FunctionRegistry } from './peer/daemon/calls/function-registry.ts'
 import type { RunningPeer } from './peer/daemon/daemon.ts'
 import { readRoot, startPeer } from './platform/daemon.ts'
 
 export { CallError, type CallErrorName, Refusal, type RefusalName } from '../src/errors.ts'
 export type { Remedy, RemedyAction, RemedyCommand, RemedyOption, RemedyPlace, RemedyStep } from '../src/remedy.ts'
-export type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
+export type { CallRequest, CallTarget, Declared, ProvidedFunctions, Value } from '../src/versions/author-api.ts'
+export { mutator, observer } from '../src/versions/provided-kinds.ts'
 export { type Client, type ClientInit, type Credentials, createClient, type UpgradeParts } from './client.ts'
 export type { SettingProblem } from './peer/config/setting-problems.ts'
 export type { RunningPeer } from './peer/daemon/daemon.ts'
@@ -43,6 +46,8 @@ export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 
   log?: Logger
   /** The address of the peer's dashboard, as for `upstart-peer --http`. @default 'off' */
   http?: string
+  /** The functions that classes on this peer may call. The peer's method `provide` adds more. @default none */
+  provide?: ProvidedFunctions
 }
 
 /**
@@ -51,11 +56,12 @@ export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 
  * @throws Refusal Usage, WrongFleet, Locked, DamagedStore, NotJoined, …
  */
 export async function createPeer(options: CreatePeerOptions): Promise<RunningPeer> {
-  const { log, ...settings } = options
+  const { log, provide, ...settings } = options
   const { root } = settings
   const configuration = parseOptions('createPeer', settings)
+  const functions = new FunctionRegistry(provide)
   const rootBytes = typeof root === 'string' ? await readRoot(root) : root
-  const peer = await startPeer({ ...configuration, rootBytes, log: log ?? pino({ level: 'silent' }) })
+  const peer = await startPeer({ ...configuration, rootBytes, functions, log: log ?? pino({ level: 'silent' }) })
   if (configuration.joinTimeoutMs === null) return peer
   try {
     await peer.joined

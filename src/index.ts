@@ -49,4 +49,5 @@ export type { ServerCommand, ServerRecipe, StopSignal } from './upgrade/server-r
 export type { UnitRecipe } from './upgrade/unit-recipe.ts'
 export { type Adapter, type AdapterClass, type AdapterOptions, adapterOf } from './versions/adapter.ts'
 export type * from './versions/author-api.ts'
+export { mutator, observer } from './versions/provided-kinds.ts'
 export type { TypedStore } from './versions/typed-state.ts'

@@ -1,7 +1,7 @@
 /** Decides which releases of upstart-peer may share a fleet with this one, and words the refusal of the others (SPEC J3). */
 
 import { Refusal } from './errors.ts'
-import { formatSome } from './format.ts'
+import { formatSome, shortPeer } from './format.ts'
 import { option, type Remedy, step, upstart } from './remedy.ts'
 
 /** The oldest release whose peers may run next to this one. The data of every earlier release still opens. */
@@ -56,4 +56,25 @@ export function describeOldHosts(hosts: readonly OldHost[]): string {
 /** @param outcome what the caller has therefore left undone, such as "nothing was signed" */
 export function refuseOldHosts(hosts: readonly OldHost[], outcome: string): Refusal {
   return new Refusal('PeerTooOld', `${describeOldHosts(hosts)}, so ${outcome}`, { fix: WAYS_FORWARD })
+}
+
+/**
+ * A peer of 0.11.0 never gets a version that needs provided functions, and would therefore miss all later versions too.
+ * @param peers the members of the fleet, whether or not they are online
+ * @returns the refusal of such a version, or undefined if no member is known to run 0.11.0
+ */
+export function refuseFunctionsFor(
+  version: number,
+  peers: readonly { peer: string; name?: string | null | undefined; release?: string | null | undefined }[]
+): Refusal | undefined {
+  const earlier = peers.filter(({ release }) => release?.startsWith('0.11.') === true)
+  if (earlier.length === 0) return undefined
+  const names = formatSome(earlier.map(({ peer, name }) => name ?? shortPeer(peer)).sort())
+  const problem = `version ${version} needs provided functions, which upstart-peer 0.11.0 on ${names} does not support`
+  return new Refusal('PeerTooOld', problem, {
+    fix: [
+      option('repair', 'if they are daemons', step('update them', upstart`host update`)),
+      option('repair', 'if a program embeds them', step('update its package upstart-peer to 0.12.0 or newer'))
+    ]
+  })
 }

@@ -1,7 +1,7 @@
 /** The public types of `upstart-peer/libp2p`. */
 
 import type { TypedEventTarget } from '@libp2p/interface'
-import type { CallRequest, CallTarget, Declared, Value } from '../../src/versions/author-api.ts'
+import type { CallRequest, CallTarget, Declared, ProvidedFunctions, Value } from '../../src/versions/author-api.ts'
 import type { Address, WithPeerId } from '../base/encoding/libp2p-values.ts'
 import type { Configuration } from '../peer/config/settings.ts'
 import type { Status } from '../peer/status/report/status.ts'
@@ -24,6 +24,8 @@ export interface UpstartInit
    * @default false
    */
   allowAnyCaller?: boolean
+  /** The functions that the classes on this peer may call, as `context.provided`. @default none */
+  provide?: ProvidedFunctions
   /**
    * Receives each line of the peer's log from `logLevel` on, including whatever its services print.
    * @default only the node's logger gets the lines, which `DEBUG='upstart*'` shows
@@ -76,6 +78,11 @@ export interface Upstart extends TypedEventTarget<UpstartEvents> {
   object<Class = any>(service: string, version: number, target?: WithPeerId<CallTarget>): Declared<Class>
   /** Calls a method on this peer or on another one. Rejects with CallError, which is `Unavailable` if this peer is not running. */
   call(request: WithPeerId<CallRequest>): Promise<Value>
+  /**
+   * Provides further functions, or replaces those of the same names. They stay provided if the node is stopped and started again.
+   * @throws Refusal Usage
+   */
+  provide(functions: ProvidedFunctions): void
   /**
    * Injects a signed upgrade file, operator command or root, and resolves with a confirmation once this peer has stored it durably.
    * @param file its path or its contents

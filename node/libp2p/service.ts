@@ -10,12 +10,13 @@ import { type Startable, serviceCapabilities, serviceDependencies, TypedEventEmi
 import { CallError, Refusal } from '../../src/errors.ts'
 import { advise, upstart } from '../../src/remedy.ts'
 import { openTrust } from '../../src/trust/trust.ts'
-import type { CallRequest, CallTarget, Declared, Value } from '../../src/versions/author-api.ts'
+import type { CallRequest, CallTarget, Declared, ProvidedFunctions, Value } from '../../src/versions/author-api.ts'
 import { calledObject } from '../../src/versions/called-object.ts'
 import { type WithPeerId, withPeerString } from '../base/encoding/libp2p-values.ts'
 import { unreadable } from '../base/os/system-errors.ts'
 import { parseOptions, withOptionNames } from '../peer/config/options.ts'
 import type { Problem } from '../peer/config/setting-problems.ts'
+import { FunctionRegistry } from '../peer/daemon/calls/function-registry.ts'
 import type { StartedPeer } from '../peer/daemon/daemon.ts'
 import type { PeerOptions } from '../peer/daemon/resources.ts'
 import { BorrowedNetwork } from '../peer/network/borrowed/borrowed-network.ts'
@@ -52,6 +53,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   readonly [serviceDependencies] = ['@libp2p/identify']
   readonly #node: UpstartComponents
   readonly #init: UpstartInit
+  readonly #functions: FunctionRegistry
   readonly #directory: string
   /** Defined from the node's start until the peer has closed. */
   #run: Run | undefined
@@ -67,6 +69,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
     this.#directory = directory
     this.#node = node
     this.#init = init
+    this.#functions = new FunctionRegistry(init.provide)
   }
 
   /**
@@ -133,6 +136,10 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
     return Promise.reject(new CallError('Unavailable', `${this.#absence.message}; not executed`))
   }
 
+  provide(functions: ProvidedFunctions): void {
+    this.#functions.add(functions)
+  }
+
   async inject(file: string | Uint8Array): Promise<string> {
     const { injectFile } = await import('../peer/bundles/injected-file.ts')
     const chunks = readChunks(file)
@@ -158,7 +165,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   }
 
   async #readOptions(): Promise<ServiceOptions> {
-    const { allowAnyCaller, onLog, ...settings } = this.#init
+    const { allowAnyCaller, onLog, provide: _, ...settings } = this.#init
     const ofNode = NODE_SETTINGS.find((name) => name in settings)
     if (ofNode !== undefined)
       throw new Refusal('Usage', `upstart: ${ofNode} is not an option`, { fix: 'configure the libp2p node instead' })
@@ -169,7 +176,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
     const rootBytes = typeof settings.root === 'string' ? await readRoot(configuration.root) : settings.root
     const borrowed = new BorrowedNetwork(this.#node, openTrust(rootBytes), allowAnyCaller === true)
     const log = createLog(this.#node.logger, configuration.logLevel, onLog)
-    return { ...configuration, rootBytes, borrowed, log }
+    return { ...configuration, rootBytes, borrowed, log, functions: this.#functions }
   }
 
   async #startPeer(options: ServiceOptions, ending: AbortSignal): Promise<StartedPeer> {

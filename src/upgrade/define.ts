@@ -153,7 +153,8 @@ export interface ReplacingClass {
   simulate?: Condition
   /**
    * The network access and files that the class, its migration and its adapters need in addition to their state. A node that
-   * sandboxes code upgrades only if its operator has allowed them (`upstart-peer --allow`).
+   * sandboxes code upgrades only if its operator has allowed them (`upstart-peer --allow`). `provided` lists the functions
+   * that the class and its adapters call through `context.provided`. A node upgrades only once its program provides them.
    */
   needs?: Needs
   /** Restricts methods to certain peers, classes or operators. @default every caller that the fleet admits */
@@ -236,6 +237,12 @@ interface Described<Class> {
    * @default none
    */
   sharedKeys?: string[]
+  /**
+   * The module that replaces the provided functions in `upstart check` and `upstart dev`. Its default export is called once for
+   * each simulated peer, and returns the functions. It is not included in the bundle.
+   * @default the check skips the calls that reach a provided function
+   */
+  standIn?: ModulePath | `../${string}`
 }
 export interface FirstUpgrade extends Described<FirstClass> {
   version: 1
@@ -292,6 +299,7 @@ export interface UpgradeDefinition {
   readonly classes: readonly ClassDefinition[]
   /** The modules whose private keys are safe to distribute to every peer. */
   readonly sharedKeys?: readonly string[]
+  readonly standIn?: string
   /** The programs, keyed by the path of the module that `pack` generates for each. */
   readonly programs: Readonly<Record<string, Program>>
 }
@@ -415,6 +423,11 @@ const upgradeSchema = z.strictObject({
     )
     .max(MAX_SHARED)
     .optional(),
+  standIn: z
+    .string()
+    .max(200)
+    .regex(/^\.\.?\/[^\0]+$/, 'expected a module path relative to upgrade.ts, like "./stand-in.ts"')
+    .optional(),
   classes: z
     .record(nameSchema, classSchema)
     .refine((classes) => Object.keys(classes).length > 0, 'an upgrade needs at least one class')
@@ -442,6 +455,8 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
+  if (input.needs?.provided !== undefined && typeof object !== 'string')
+    refuse('only a class can call provided functions', 'remove "provided" from "needs"')
   const namesHost = schedule !== undefined && decodeMarkers(schedule).runHost !== undefined
   if (namesHost !== (applicationOf(input)?.migrateOnce !== undefined))
     refuse('only "deploy" of a service file can name the host that runs "migrateOnce"', 'write a service file')
@@ -603,7 +618,7 @@ function suggestField(error: z.ZodError): string {
 export function defineUpgrade(upgrade: FirstUpgrade | LaterUpgrade): UpgradeDefinition {
   const parsed = upgradeSchema.safeParse(upgrade)
   if (!parsed.success) throw new Refusal('Malformed', `upgrade: ${explain(parsed.error)}${suggestField(parsed.error)}`)
-  const { version, description, replaces = [], again, sharedKeys } = parsed.data
+  const { version, description, replaces = [], again, sharedKeys, standIn } = parsed.data
   if (again !== undefined && again > version - 2)
     throw new Refusal(
       'Malformed',
@@ -625,6 +640,7 @@ export function defineUpgrade(upgrade: FirstUpgrade | LaterUpgrade): UpgradeDefi
     ...(again === undefined ? {} : { again }),
     classes: Object.freeze(classes),
     ...(sharedKeys === undefined ? {} : { sharedKeys: Object.freeze(sharedKeys) }),
+    ...(standIn === undefined ? {} : { standIn }),
     programs
   })
 }

@@ -1,10 +1,13 @@
 /**
  * The permissions that a class's code needs in addition to its state, namely network access and files on the node (SPEC H11).
- * The signed upgrade lists them, but a sandboxed process gets them only if the node's operator also allows them.
+ * The signed upgrade lists them, but a sandboxed process gets them only if the node's operator also allows them. The same field
+ * names the functions that the code needs from the program around its peer (SPEC V22).
  */
 import { z } from 'zod'
+import { nameSchema } from '../names.ts'
 
 const MAX_FILES = 16
+const MAX_PROVIDED = 64
 
 /** An absolute path in normalized form, so that paths can be compared as strings. */
 export const filePathSchema = z
@@ -23,7 +26,9 @@ export const volumeDirectorySchema = z
 export const needsSchema = z.strictObject({
   network: z.literal(true).optional(),
   /** The files and directories that the code reads. They are always read-only. */
-  files: z.array(filePathSchema).min(1).max(MAX_FILES).optional()
+  files: z.array(filePathSchema).min(1).max(MAX_FILES).optional(),
+  /** The functions that the code calls through `context.provided`. */
+  provided: z.array(nameSchema).min(1).max(MAX_PROVIDED).optional()
 })
 
 export type Needs = z.infer<typeof needsSchema>
@@ -48,7 +53,15 @@ function networkIn(allowed: readonly string[]): NetworkAccess {
 const covers = (allowed: readonly string[], path: string): boolean =>
   allowed.some((one) => path === one || path.startsWith(`${one}/`))
 
-/** Lists the needs in the format that an operator uses to allow them. */
+/** Lists the functions that a version needs and that a peer lacks. */
+export const missingFunctions = (needs: Needs | undefined, provided: readonly string[] = []): string[] =>
+  needs?.provided?.filter((name) => !provided.includes(name)) ?? []
+
+/** Whether an upgrade needs provided functions. Release 0.11.0 takes such an upgrade for a forgery. */
+export const needsFunctions = (classes: readonly { needs?: Needs | null | undefined }[]): boolean =>
+  classes.some(({ needs }) => needs?.provided !== undefined)
+
+/** Lists the permissions in the format that an operator uses to allow them. */
 export const listNeeds = (needs: Needs | undefined): string[] => [
   ...(needs?.network === true ? [NETWORK] : []),
   ...(needs?.files ?? [])

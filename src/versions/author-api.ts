@@ -118,6 +118,35 @@ export interface GroupMember {
   reachable: boolean
 }
 
+/** Who has made a call. No argument or header can set it. */
+export interface CallSource {
+  /** The id of the authenticated peer or client that has sent the call on its last hop. It may be this peer. */
+  readonly peer: string
+  /**
+   * Whose call the sender claims to pass on: that of an HTTP client of its gateway or proxy, of a program, or of a class. It is
+   * `unknown` if the sender runs upstart-peer 0.11.0.
+   */
+  readonly via: 'gateway' | 'program' | 'class' | 'unknown'
+}
+
+/** A function that a program provides to the classes on its peer. `observer` and `mutator` create one. */
+export interface ProvidedFunction<Args extends any[] = any[], Result = unknown> {
+  readonly kind: MethodDeclaration['kind']
+  readonly run: (...args: Args) => Result | Promise<Result>
+}
+
+/** The functions of a program, by name. Their arguments and results must be plain values. */
+export type ProvidedFunctions = Readonly<Record<string, ProvidedFunction>>
+
+/** Provided functions as a class sees them. Each returns a promise. */
+export type Provided<Functions> = 0 extends 1 & Functions
+  ? any
+  : {
+      readonly [Name in keyof Functions]: Functions[Name] extends ProvidedFunction<infer Args, infer Result>
+        ? (...args: Args) => Promise<Result>
+        : never
+    }
+
 /** The methods of a class as a caller sees them. Every method returns a promise. */
 export type Called<Class> = 0 extends 1 & Class
   ? any
@@ -174,9 +203,9 @@ type Without<Instance, Names extends PropertyKey> = {
 
 /**
  * The context that is passed to a class's constructor. The optional `Entries` parameter types `state` by key prefix, for
- * example `{ 'order/': Order; 'total/': number }`.
+ * example `{ 'order/': Order; 'total/': number }`. `Functions` is the type of what the program passes as `provide`.
  */
-export interface ObjectContext<Self = any, Entries = unknown> {
+export interface ObjectContext<Self = any, Entries = unknown, Functions = any> {
   readonly peer: string
   readonly group: string | null
   /** The version that this code belongs to. */
@@ -186,6 +215,13 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   readonly state: StoreOf<Self, Entries, KeyValueStore>
   /** The stable id of the current call, or undefined outside a call. */
   readonly callId: string | undefined
+  /** Who has made the current call. Outside a call, and in a call through `self`, it is a class on this peer. */
+  readonly caller: CallSource
+  /**
+   * The functions of the program that embeds this peer. The version must list them in `needs.provided`. They are outside of the
+   * method's transaction. Until the upgrade is committed, only observers can be called.
+   */
+  readonly provided: Provided<Functions>
   /**
    * Calls this object's own methods as an external caller would, so the call takes the lock and interceptors see it. To get
    * typed methods, use `ObjectContext<typeof Seats>`.
@@ -223,7 +259,8 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   log(message: string, fields?: Record<string, Value>): void
 }
 
-export interface SimulationContext<Delegate = any, Entries = unknown> extends ObjectContext<any, Entries> {
+export interface SimulationContext<Delegate = any, Entries = unknown, Functions = any>
+  extends ObjectContext<any, Entries, Functions> {
   /**
    * The adjacent version in the direction of the current object. Pass its class as the type argument to get typed methods.
    * Calls to it share the lock that the current call holds.

@@ -5,7 +5,7 @@
  */
 import { CallError } from '../errors.ts'
 import type { Interface } from '../upgrade/manifest.ts'
-import type { KeyValueStore, Value } from './author-api.ts'
+import type { CallSource, KeyValueStore, Value } from './author-api.ts'
 import { asCallError } from './execution.ts'
 import { Link, type LinkInit, wouldBlock } from './link.ts'
 import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
@@ -26,6 +26,8 @@ export interface CallerSideCall {
   args: Value[]
   callId: string
   held: boolean
+  /** Whose call this peer will claim to pass on. @default that of a class */
+  via?: CallSource['via'] | undefined
   /** Returns the number of milliseconds until the caller's timeout. */
   leftMs: () => number
 }
@@ -46,6 +48,8 @@ const NO_DIRECTORY = '/dev/null'
 /** The progress of one call through these links. */
 interface Run {
   readonly number: number
+  /** The value of `context.caller`, which is what the callee would see. */
+  readonly source: CallSource
   /** Whether the call to the remote delegate has been sent. */
   sent: boolean
   /** The error to fail with, if the code did something that a stateless method must not do. */
@@ -82,11 +86,11 @@ export class CallerSideLinks {
   }
 
   /** Calls a method of the topmost link. @throws CallError */
-  async call({ run: number, method, args, callId, held, leftMs }: CallerSideCall): Promise<Value> {
+  async call({ run: number, method, args, callId, held, via = 'class', leftMs }: CallerSideCall): Promise<Value> {
     const link = this.#top
     const { concurrent } = link.declared(method)
     if (held && !concurrent) throw wouldBlock(link.title, method)
-    const run: Run = { number, sent: false, breach: undefined }
+    const run: Run = { number, source: { peer: this.#components.peer, via }, sent: false, breach: undefined }
     const operation = newOperation(callId, leftMs)
     this.#runs.set(operation, run)
     try {
@@ -100,7 +104,8 @@ export class CallerSideLinks {
 
   async #execute(link: Link, method: string, args: Value[], operation: Operation, held: boolean): Promise<Value> {
     const { kind } = link.declared(method)
-    const frame = new CallContext(link, operation, kind === 'mutator' ? 'change' : 'look', false, held)
+    const { source } = this.#runs.get(operation)!
+    const frame = new CallContext(link, operation, kind === 'mutator' ? 'change' : 'look', false, held, source)
     try {
       return await runInContext(frame, () => link.invoke(method, args))
     } catch (error) {
@@ -165,6 +170,7 @@ export class CallerSideLinks {
         return answer
       },
       wait: async () => this.#refuse('it waited for a change'),
+      callProvided: async (_link, name) => this.#refuse(`it called the provided function ${name}`),
       callSelf: async () => this.#refuse('it called itself'),
       callOutward: async (_link, className) => this.#refuse(`it called ${className} on another node`)
     }

@@ -1,10 +1,16 @@
 /** The interface between a chain and its host: the services that the host provides, and the incoming and outgoing calls. */
 
-import type { CallTarget, GroupMember, Value } from './author-api.ts'
+import type { CallSource, CallTarget, GroupMember, Value } from './author-api.ts'
 import type { ChainStore } from './state-store.ts'
 
-/** A call from hosted code to an object on another node. */
+/** The class name under which a provided function is called. It is not a valid name, so no call from the network can have it. */
+export const PROVIDED = 'context.provided'
+/** The longest timeout that a host accepts from hosted code. */
+export const MAX_OUTWARD_TIMEOUT_MS = 3_600_000
+
+/** A call from hosted code to an object on another node, or to a provided function. */
 export interface OutwardCall {
+  /** For a provided function this is `PROVIDED`, and `version` is the version that the calling code serves. */
   class: string
   version: number
   method: string
@@ -73,6 +79,8 @@ export interface ChainCall {
   args: Value[]
   callId: string
   held: boolean
+  /** @default a program on this peer */
+  source?: CallSource | undefined
   /**
    * The version that the caller is simulating with this call. The call is rejected if the chain now serves a version that would
    * be a closer delegate for the simulated version.

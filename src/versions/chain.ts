@@ -6,9 +6,10 @@
 
 import { errorMessage } from '../error-codes.ts'
 import { CallError, notExecuted } from '../errors.ts'
-import type { CallTarget, GroupMember, Value } from './author-api.ts'
+import type { CallSource, CallTarget, GroupMember, Value } from './author-api.ts'
 import { nestedPosition, positionAt, precedes } from './call-order.ts'
-import type { ChainCall, ChainComponents } from './chain-interface.ts'
+import { type ChainCall, type ChainComponents, MAX_OUTWARD_TIMEOUT_MS, PROVIDED } from './chain-interface.ts'
+import { findInexact, InexactValue } from './exact-values.ts'
 import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
 import { type HookName, Link, type LinkInit, wouldBlock } from './link.ts'
@@ -55,6 +56,8 @@ export class Chain {
   readonly #execution: Execution
   readonly #waiters: Waiters
   readonly #ports: LinkPorts<Link>
+  readonly #ownProgram: CallSource
+  #hasCalledProvided = false
   /** The links in ascending order of version. */
   #links: Link[] = []
   #phase: Phase = 'new'
@@ -90,6 +93,7 @@ export class Chain {
       ...components,
       quarantine: (link, reason, error) => this.#quarantine(link, reason, error)
     })
+    this.#ownProgram = Object.freeze({ peer, via: 'program' })
     this.#ports = {
       peer,
       group,
@@ -99,7 +103,9 @@ export class Chain {
       wait: (link, check, options) => this.#waiters.wait(link, check, options),
       callSelf: (link, method, args) => this.#callSelf(link, method, args),
       callDelegate: (link, method, args) => toPromise(() => this.#callDelegate(link, method, args)),
-      callOutward: (link, className, method, args, target) => this.#callOutward(link, className, method, args, target)
+      callOutward: (link, className, method, args, target) =>
+        toPromise(() => this.#callOutward(link, className, findCalledVersion(link, className), method, args, target)),
+      callProvided: (link, name, args) => toPromise(() => this.#callProvided(link, name, args))
     }
     this.#links = this.#assemble(links)
   }
@@ -278,7 +284,7 @@ export class Chain {
         this.#findLink(call.version),
         call.method,
         call.args,
-        { operation, held: call.held, origin: null },
+        { operation, held: call.held, origin: null, source: call.source ?? this.#ownProgram },
         call
       )
     return this.#track(admitted, enter, call.held)
@@ -290,7 +296,8 @@ export class Chain {
     if (continues === true) return true
     if (position === undefined || this.#idle === null) return false
     // An object that calls nobody is part of no cycle, so its callers can wait until it serves again.
-    if (this.#links.every((link) => Object.keys(link.interface.calls).length === 0)) return false
+    const callsObjects = this.#links.some((link) => Object.keys(link.interface.calls).length > 0)
+    if (!callsObjects && !this.#hasCalledProvided) return false
     return this.#operations.some(({ admission, operation }) => {
       const isEarlier = operation.position !== undefined && precedes(position, operation.position)
       // Such an operation makes only calls that hold a lock. If it let others in, the two kinds could take turns for ever.
@@ -658,7 +665,7 @@ export class Chain {
     }
     const { kind, concurrent } = delegate.declared(method)
     frame.hasDelegated = true
-    const caller: Caller = { operation: frame.operation, held: frame.held, origin: link }
+    const caller: Caller = { operation: frame.operation, held: frame.held, origin: link, source: frame.source }
     if (concurrent) return this.#execution.run(delegate, method, args, caller, false)
     if (!frame.holds) return this.#enter(delegate, method, args, caller)
     if (kind === 'mutator' && frame.permission !== 'change') {
@@ -667,8 +674,24 @@ export class Chain {
     return frame.inOrder(() => this.#execution.run(delegate, method, args, caller, true))
   }
 
-  async #callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value> {
-    const version = findCalledVersion(link, className)
+  /** The program may not have provided the function yet, so the call may take as long as the enclosing call. */
+  #callProvided(link: Link, name: string, args: Value[]): Promise<Value> {
+    const found = findInexact(args)
+    if (found !== undefined) throw new InexactValue('ApplicationError', `the arguments of ${PROVIDED}.${name}`, found)
+    this.#hasCalledProvided = true
+    const hasDeadline = Number.isFinite(currentContext()?.operation.leftMs())
+    const timeoutMs = hasDeadline ? MAX_OUTWARD_TIMEOUT_MS : OUTWARD_TIMEOUT_MS
+    return this.#callOutward(link, PROVIDED, link.version, name, args, { timeoutMs })
+  }
+
+  async #callOutward(
+    link: Link,
+    className: string,
+    version: number,
+    method: string,
+    args: Value[],
+    target: CallTarget
+  ): Promise<Value> {
     const frame = currentContext()
     // Data that the code has read must be durable before it is sent to another node. However, code that holds a lock cannot
     // wait for the commit.

@@ -4,7 +4,7 @@ import { crashIn } from '../earlier-releases.ts'
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import { HTTP_METHOD } from '../http-method.ts'
-import type { Effect, StateWrite, Value } from './author-api.ts'
+import type { CallSource, Effect, StateWrite, Value } from './author-api.ts'
 import { hasExactResults, isExact } from './exact-context.ts'
 import { checkStorable, findInexact, InexactValue } from './exact-values.ts'
 import { hasFormMethods } from './form-methods.ts'
@@ -24,6 +24,8 @@ export interface Caller {
   held: boolean
   /** The link that makes the call, or null for an external call. It is needed because a link does not intercept its own calls. */
   origin: Link | null
+  /** The value of `context.caller`. A call to a delegate keeps it, and a call through `context.self` has none. */
+  source?: CallSource | undefined
 }
 
 export interface ExecutionComponents {
@@ -49,7 +51,8 @@ export class Execution {
   run(link: Link, method: string, args: Value[], caller: Caller, holds: boolean): Promise<Value> | Value {
     const { kind, concurrent } = link.declared(method)
     const changes = kind === 'mutator' && concurrent !== true
-    const frame = new CallContext(link, caller.operation, changes ? 'change' : 'look', holds, holds || caller.held)
+    const { operation, held, source } = caller
+    const frame = new CallContext(link, operation, changes ? 'change' : 'look', holds, holds || held, source)
     const code = () =>
       checkedResult(
         link,
@@ -109,7 +112,7 @@ export class Execution {
     for (const above of link.dependents) {
       if (above === caller.origin || above.fault !== null) continue
       const event = { method, args, isCall: link.role !== 'current' }
-      await this.#offerTo(above, event, caller.operation, offered)
+      await this.#offerTo(above, event, caller, offered)
     }
     return offered
   }
@@ -118,9 +121,9 @@ export class Execution {
    * Offers one of the delegate's mutators to a link. The mutator is either an actual call or the translated effect of a call
    * further down the chain.
    */
-  async #offerTo(link: Link, event: Offer, operation: Operation, offered: Offered[]): Promise<void> {
+  async #offerTo(link: Link, event: Offer, caller: Caller, offered: Offered[]): Promise<void> {
     const { method, args } = event
-    const frame = () => new CallContext(link, operation, 'look', true, true)
+    const frame = () => new CallContext(link, caller.operation, 'look', true, true, caller.source)
     // Pass a copy, so that the interceptor cannot modify the call's arguments.
     const copy = () => structuredClone(args)
     if (link.intercepts.has(method)) {
@@ -142,7 +145,7 @@ export class Execution {
     for (const [effect, ...values] of effects) {
       for (const above of link.dependents) {
         if (above.fault !== null) continue
-        await this.#offerTo(above, { method: effect, args: values, isCall: false }, operation, offered)
+        await this.#offerTo(above, { method: effect, args: values, isCall: false }, caller, offered)
       }
     }
   }
@@ -223,7 +226,7 @@ function checkedEffects(link: Link, effects: Effect[]): Effect[] {
 }
 
 /** The errors from nested calls that are passed on unchanged, because they mean the same to this object's caller. */
-const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'NotCommitted', 'OutcomeUnknown'])
+export const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'NotCommitted', 'OutcomeUnknown'])
 
 /**
  * Converts an exception from hosted code into the error for the caller. Most errors from nested calls become ApplicationError.

@@ -6,6 +6,7 @@
  * `context.state` know which invocation is using them.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import type { CallSource } from './author-api.ts'
 import type { CallTicket } from './chain-interface.ts'
 
 /**
@@ -74,17 +75,27 @@ export class CallContext {
   readonly holds: boolean
   /** Whether this operation holds the lock of any object. If so, it may call only concurrent methods, since other calls could deadlock. */
   readonly held: boolean
+  /** The value of `context.caller`, or undefined if the object's own code or the chain has made the call. */
+  readonly source: CallSource | undefined
   ended = false
   /** Whether the code has called its delegate. */
   hasDelegated = false
   #tail: Promise<unknown> | null = null
 
-  constructor(link: CodeOwner, operation: Operation, permission: Permission, holds: boolean, held: boolean) {
+  constructor(
+    link: CodeOwner,
+    operation: Operation,
+    permission: Permission,
+    holds: boolean,
+    held: boolean,
+    source?: CallSource
+  ) {
     this.link = link
     this.operation = operation
     this.permission = permission
     this.holds = holds
     this.held = held
+    this.source = source
   }
 
   /** Runs this context's delegate calls one at a time, because their savepoints must nest. */

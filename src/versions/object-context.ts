@@ -2,7 +2,7 @@
  * Builds the context that the code of one link receives. It gives the code access to its state, its group and its
  * log, and lets it call itself, its delegate and other objects.
  */
-import type { CallTarget, GroupMember, KeyValueStore, SimulationContext, Value } from './author-api.ts'
+import type { CallSource, CallTarget, GroupMember, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import { calledObject, type Methods } from './called-object.ts'
 import { currentContext } from './nested-calls.ts'
 import { withWriteCheck } from './state-store.ts'
@@ -25,6 +25,7 @@ export interface LinkPorts<Link> {
   callSelf(link: Link, method: string, args: Value[]): Promise<Value>
   callDelegate(link: Link, method: string, args: Value[]): Promise<Value>
   callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value>
+  callProvided(link: Link, name: string, args: Value[]): Promise<Value>
   wait(link: Link, check: () => unknown, options: HostWaitOptions): Promise<unknown>
   members(): GroupMember[]
   hosts(link: Link, className: string): Promise<GroupMember[]>
@@ -36,6 +37,7 @@ export function contextOf<Link extends ContextOwner>(
   directory: string,
   ports: LinkPorts<Link>
 ): SimulationContext<Methods> {
+  const own: CallSource = Object.freeze({ peer: ports.peer, via: 'class' })
   const context = {
     peer: ports.peer,
     group: ports.group,
@@ -45,6 +47,10 @@ export function contextOf<Link extends ContextOwner>(
     get callId() {
       return currentContext()?.operation.callId
     },
+    get caller() {
+      return currentContext()?.source ?? own
+    },
+    provided: calledObject((name, args) => ports.callProvided(link, name, args)),
     get draining() {
       return link.draining
     },

@@ -107,7 +107,15 @@ export class InlineHost implements Host {
         if (over) throw new CallError('Unavailable', "the adapter's process ended", { retryAfterMs: 500 })
         const { run, method, callId, held, timeoutMs } = visit
         const args = bounded(visit.args, maxFrameBytes).value as Value[]
-        const answer = links.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
+        const answer = links.call({
+          run,
+          method,
+          args,
+          callId,
+          held,
+          via: visit.source?.via,
+          leftMs: countdown(timeoutMs)
+        })
         const gone = ended.then((reason) => {
           throw new CallError('OutcomeUnknown', `the adapter's process ended during the call: ${reason}`)
         })
@@ -239,6 +247,7 @@ class InlineObject implements ObjectProcess {
       args,
       callId,
       isFromRehearsal,
+      source: call.source,
       held,
       ticket,
       continues,

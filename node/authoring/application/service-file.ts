@@ -308,7 +308,7 @@ const orderedKeys = {
   secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })
     .optional()
     .describe('An environment `file` on each host, and the `names` that it must set.'),
-  needs: mapping({ ...needsSchema.shape, network: z.boolean().optional() })
+  needs: mapping({ network: z.boolean().optional(), files: needsSchema.shape.files })
     .optional()
     .describe('Whether the service uses the `network`, and the `files` of the host that it reads.'),
   healthPath: program.healthPath.describe(

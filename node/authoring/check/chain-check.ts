@@ -18,6 +18,7 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { LOADING } from '../../base/startup/loading.ts'
+import { buildStandIn } from '../pack/modules/author-modules.ts'
 import type { ChildOutcome, ChildWork, Subject } from './chain-child.ts'
 import { type ChainInput, type ChainPlan, type GroupClass, planCheck } from './chain-input.ts'
 import { awaitOutcome, type Progress } from './child-process.ts'
@@ -44,6 +45,8 @@ export interface ChainEffort {
 /** `stuck` names the step that did not finish, if that is the cause. */
 type Outcome<Report> = { report: Report } | { failed: string; stuck?: string }
 
+type SharedWork = ChainEffort & Pick<ChildWork, 'standIn'>
+
 type WithGaps = { gaps: string[] }
 
 const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
@@ -66,7 +69,8 @@ export async function checkChains(input: ChainInput, effort: ChainEffort, progre
   if (!input.upgrade.content.classes.some(mayHaveReport)) return []
   return await withScratchDirectory('chain', async (directory) => {
     const { chains, group: classes, invariants } = await planCheck(input, directory)
-    const children = new Children(await realpath(directory), effort, progress)
+    const standIn = await buildStandIn(input.standIn, directory)
+    const children = new Children(await realpath(directory), { ...effort, standIn }, progress)
     const group = classes.length === 0 ? undefined : await children.checkGroup<GroupReport>('group', classes)
     const reports: ChainReport[] = []
     for (const plan of chains) {
@@ -158,12 +162,12 @@ function addGroup(report: ChainReport, { findings, compared, intended, samples: 
 /** Runs the child processes of one check. */
 class Children {
   readonly #directory: string
-  readonly #effort: ChainEffort
+  readonly #shared: SharedWork
   readonly #progress: Progress
 
-  constructor(directory: string, effort: ChainEffort, progress: Progress) {
+  constructor(directory: string, shared: SharedWork, progress: Progress) {
     this.#directory = directory
-    this.#effort = effort
+    this.#shared = shared
     this.#progress = progress
   }
 
@@ -242,7 +246,7 @@ class Children {
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       lastWords = (lastWords + text).slice(-MAX_LAST_WORDS)
     })
-    const work: ChildWork = { ...given, ...this.#effort, directory }
+    const work: ChildWork = { ...given, ...this.#shared, directory }
     const outcome = await awaitOutcome<ChildOutcome<Report>>(child, work, progress)
     if (!('exit' in outcome)) return outcome
     const stuck = stuckIn(directory)

@@ -12,12 +12,14 @@ import type { GroupReport } from '../../../src/spec/group/group-check.ts'
 import { checkInvisibility, runReleased } from '../../../src/spec/invisibility/invisibility.ts'
 import { TRYING_LARGE_VALUES } from '../../../src/spec/invisibility/large-values.ts'
 import { NeedsDirectory } from '../../../src/spec/stages/stage.ts'
+import { describeMissingStandIn, StandIn } from '../../../src/spec/stages/stand-in.ts'
 import { ChainCode } from './chain-code.ts'
 import type { ChainPlan, GroupClass } from './chain-input.ts'
 import { MemoryPeer } from './chain-peer.ts'
 import { type ProgressMessage, SHORT_CHECK_FLAGS } from './child-process.ts'
 import { detachTimers } from './code-clock.ts'
 import { interceptChance } from './repeatable.ts'
+import { importStandIn } from './stand-in-module.ts'
 import { Watchdog } from './watchdog.ts'
 
 /** What a child checks. `released` only runs the previous version of a class, to see whether that loops too. */
@@ -33,6 +35,8 @@ export type ChildWork = Subject & {
   /** The methods that must not be called, because a call did not return. In a group, they are named `Class.method@version`. */
   excluded: ReadonlySet<string>
   hasLargeValues: boolean
+  /** The path of the built stand-in for provided functions. */
+  standIn?: string | undefined
 }
 
 export type ChildOutcome<Report> = { report: Report } | { failed: string }
@@ -109,18 +113,20 @@ async function runClass(
   const { plan, seed, excluded } = work
   const code = new ChainCode(plan)
   await watchdog.watchImport(() => code.load())
+  const standIn = await importStandIn(work.standIn)
+  const missing = new StandIn(standIn).listMissing(plan.versions.map(({ upgrade }) => upgrade.needs))
   const { versions, known, through, hasNewStart, isForwarding } = code
   const { needs = {} } = plan.versions[plan.target]!.upgrade
   const check = work.check === 'released' ? runReleased : checkInvisibility
   // In a longer chain each call passes through more adapters. Running fewer histories keeps the total cost about the same.
   const histories = Math.ceil(work.histories * Math.max(LEAST_SHARE, 2 / (plan.target + 1)))
-  return await withFilesIfNeeded(work, histories, (directory, histories) =>
+  const report = await withFilesIfNeeded(work, histories, (directory, histories) =>
     check({
       setup: {
         versions,
         target: plan.target,
         known,
-        open: (options) => new MemoryPeer({ code, watchdog, directory }, options),
+        open: (options) => new MemoryPeer({ code, watchdog, directory, standIn }, options),
         findBrokenLaw: (level, entries) => watchdog.watch('the form', async () => code.findBrokenLaw(level, entries))
       },
       changes: new Set(plan.changes),
@@ -132,6 +138,11 @@ async function runClass(
       ...{ through, hasNewStart, isForwarding, histories, seed, excluded }
     })
   )
+  if (missing.length > 0)
+    report.gaps.push(
+      `the calls that reach a provided function, because ${describeMissingStandIn(missing.join(', '))}; write standIn: './stand-in.ts' in upgrade.ts (docs/guides/libp2p.md)`
+    )
+  return report
 }
 
 async function runGroup(
@@ -144,7 +155,12 @@ async function runGroup(
   const search = isGroup
     ? (await import('../../../src/spec/group/group-check.ts')).checkGroup
     : (await import('../../../src/spec/group/invariants.ts')).checkInvariants
-  const check = await prepareGroup<{ gaps: string[] }>(work.classes, watchdog, search)
+  const check = await prepareGroup<{ gaps: string[] }>(
+    work.classes,
+    watchdog,
+    search,
+    await importStandIn(work.standIn)
+  )
   const all = Math.max(LEAST_IN_GROUP, Math.ceil(work.histories * GROUP_SHARE))
   return await withFilesIfNeeded(work, all, (directory, histories) =>
     check(directory, {

@@ -12,6 +12,7 @@ import { UNKNOWN } from '../../../src/spec/invisibility/value-types.ts'
 import { keyOf } from '../../../src/spec/model/deep-equality.ts'
 import type { CheckedCode, CheckedSimulation } from '../../../src/spec/stages/stage.ts'
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
+import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { calledObject } from '../../../src/versions/called-object.ts'
@@ -95,6 +96,10 @@ export class ChainCode {
   /** The version number at each level. */
   get numbers(): number[] {
     return this.#plan.versions.map(({ version }) => version)
+  }
+
+  needsOf(version: number): Needs | undefined {
+    return this.#plan.versions.find((one) => one.version === version)?.upgrade.needs
   }
 
   /** Returns the class upgrades for a peer that is installed at a level. */

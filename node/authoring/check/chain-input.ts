@@ -30,6 +30,8 @@ export interface ChainInput {
   changes: Readonly<Record<string, readonly string[]>>
   /** The examples of valid calls, keyed in the same way. @default none */
   examples?: Readonly<Record<string, CallExamples>>
+  /** The source of the stand-in for provided functions. @default none */
+  standIn?: string | undefined
   /** The newest version that the fleet has retired. */
   retired: number
 }

@@ -9,6 +9,7 @@ import type {
   Response
 } from '../../../src/spec/invisibility/paired-histories.ts'
 import { LONE_PEER, MemoryNode } from '../../../src/spec/stages/memory-stage.ts'
+import { type CreateFunctions, describeMissingStandIn, StandIn } from '../../../src/spec/stages/stand-in.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { removeTreeSync } from '../../base/files/removed-trees.ts'
 import { upgradeDirectories } from '../../base/files/upgrade-directories.ts'
@@ -28,6 +29,7 @@ export const listOwnEntries = (node: MemoryNode): Record<string, Value> =>
 export interface PeerSurroundings {
   code: ChainCode
   watchdog: Watchdog
+  standIn?: CreateFunctions | undefined
   /** The directory for the peer's files. If it is undefined and the code asks for a directory, the check is aborted with NeedsDirectory. */
   directory: string | undefined
 }
@@ -44,7 +46,9 @@ export class MemoryPeer implements ChainPeer {
   readonly #versions: readonly number[]
   #node: MemoryNode | undefined
   #level = 0
+  readonly #standIn: StandIn
   #hasCalledOut = false
+  #hasCalledProvided = false
   #hasLargeValues = false
   /** Whether the object is running and no call is pending. */
   #isIdle = false
@@ -52,6 +56,7 @@ export class MemoryPeer implements ChainPeer {
   constructor(around: PeerSurroundings, options: PeerOptions = {}) {
     this.#around = around
     this.#options = options
+    this.#standIn = new StandIn(around.standIn)
     this.#versions = around.code.numbers
   }
 
@@ -78,7 +83,11 @@ export class MemoryPeer implements ChainPeer {
       this.#hasCalledOut = true
       throw new CallError('Unavailable', 'no other object runs during this check')
     }
-    const around = { defer: queueMicrotask, clock: codeClock, outside: { outward } }
+    const answer: StandIn['answer'] = (call) => {
+      this.#hasCalledProvided = true
+      return this.#standIn.answer(call, (version) => code.needsOf(version))
+    }
+    const around = { defer: queueMicrotask, clock: codeClock, outside: { outward }, openStandIn: () => ({ answer }) }
     const files = directory === undefined ? {} : { files: upgradeDirectories(() => directory) }
     this.#node = new MemoryNode(code.codesFrom(level), { ...around, ...files }, { isTimed: true })
     return this.#node.begin()
@@ -128,17 +137,22 @@ export class MemoryPeer implements ChainPeer {
     const { code } = this.#around
     code.route.length = 0
     this.#hasCalledOut = false
+    this.#hasCalledProvided = false
+    this.#standIn.missed = undefined
     const response = await runStep(this.#around, { what, seed, run, route: () => code.route.join(), failure })
     if (response.kind === 'none' && response.obstacle === 'waits') this.#isIdle = false
     if (this.#hasLargeValues && response.kind !== 'value' && LONG_KEY.test(response.text))
       return { kind: 'none', obstacle: 'refused', text: response.text, mayHaveEffect: true }
     if (response.kind === 'none' && ['conversion', 'badConversion'].includes(response.obstacle)) return response
-    if (!this.#hasCalledOut || (failure !== undefined && response.kind === 'value')) return response
-    return {
-      kind: 'none',
-      obstacle: 'outside',
-      text: 'it calls another object',
-      mayHaveEffect: response.kind === 'value'
+    if (failure !== undefined && response.kind === 'value') return response
+    // A failed call does not take back what it has done through a provided function.
+    const mayHaveEffect = response.kind === 'value' || this.#hasCalledProvided
+    const { missed } = this.#standIn
+    if (missed !== undefined) {
+      const text = describeMissingStandIn(missed)
+      return { kind: 'none', obstacle: 'outside', text, gap: text, mayHaveEffect }
     }
+    if (this.#hasCalledOut) return { kind: 'none', obstacle: 'outside', text: 'it calls another object', mayHaveEffect }
+    return response.kind === 'none' && mayHaveEffect ? { ...response, mayHaveEffect } : response
   }
 }

@@ -9,7 +9,13 @@ import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { checkInterception } from '../pack/checks/interfaces.ts'
-import { findUpgrade, readDefinition, writeModules } from '../pack/modules/author-modules.ts'
+import {
+  buildStandIn,
+  findUpgrade,
+  locateStandIn,
+  readDefinition,
+  writeModules
+} from '../pack/modules/author-modules.ts'
 import { buildModules, bundledPath } from '../pack/modules/build.ts'
 import { buildUpgrade } from '../pack/modules/built-upgrade.ts'
 import { classUpgrade } from '../pack/pack.ts'
@@ -29,6 +35,8 @@ export interface ClassPlan {
   internal: string[]
   /** The path of the built specification, or null if the class has none. */
   spec: string | null
+  /** The path of the built stand-in for provided functions. */
+  standIn?: string | undefined
 }
 
 export interface CheckPlan {
@@ -65,8 +73,11 @@ async function createPlan(
     if (from !== null) old.set(from, await oldObject(from, definition.version, parents, directory))
   const next = join(directory, 'next')
   const built = await buildNew(definition, dirname(upgrade), next, old, parents, retired)
+  const standIn = await buildStandIn(locateStandIn(definition, dirname(upgrade)), directory)
   const classes = built.classes.flatMap((one, at) =>
-    one.from === null ? [] : [classPlan(one, built.upgrades[at]!, definition.version, old.get(one.from)!, next)]
+    one.from === null
+      ? []
+      : [{ ...classPlan(one, built.upgrades[at]!, definition.version, old.get(one.from)!, next), standIn }]
   )
   const added = definition.classes.filter((one) => one.from === null).map((one) => one.to)
   return { version: definition.version, directory, classes, added }

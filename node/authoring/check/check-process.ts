@@ -2,6 +2,7 @@
  * Runs checks in a child process, because the author's code may loop, print or exit. The parent calls `runChecks`,
  * which starts this same file as the child.
  */
+
 import { type ChildProcess, fork } from 'node:child_process'
 import { flushCompileCache, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'
@@ -19,6 +20,7 @@ import type { Specification } from '../../../src/spec/model/specification.ts'
 import { GroupStage, isReplicated } from '../../../src/spec/stages/group-stage.ts'
 import { MemoryStage } from '../../../src/spec/stages/memory-stage.ts'
 import { type CheckedCode, NeedsDirectory, type Stage } from '../../../src/spec/stages/stage.ts'
+import { StandIn } from '../../../src/spec/stages/stand-in.ts'
 import { suggest, suggestInterceptors } from '../../../src/spec/suggest.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
 import { withTemporaryDirectory } from '../../base/files/temporary-directories.ts'
@@ -32,6 +34,7 @@ import { DiskStage, parentDirectory } from './disk-stage.ts'
 import { ProcessStage } from './process-stage.ts'
 import { interceptChance, repeatably } from './repeatable.ts'
 import { type ClassReport, type KeptHistory, type Replay, stepText, type TracedStep } from './report.ts'
+import { importStandIn } from './stand-in-module.ts'
 import { STUCK_MS, stuckIn, Watchdog } from './watchdog.ts'
 
 interface Work {
@@ -150,7 +153,7 @@ async function checkClass(
   const next = asCalled(plan.new.interface)
   const known = { old: arities(Old, Object.keys(old.methods)), new: arities(New, Object.keys(next.methods)) }
   const spec = plan.spec === null ? null : await loadSpec(plan.spec)
-  const stages = createStages(plan, spec, { directory, stateDirectory }, watchdog)
+  const stages = await createStages(plan, spec, { directory, stateDirectory }, watchdog)
   const failed = kept.filter((one) => one.className === plan.new.className).map(({ steps }) => steps)
   const report = (pass: string, share: number) =>
     progress(`${plan.old.className} → ${plan.new.className}: ${pass}`, share)
@@ -214,7 +217,7 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
       next: keyOf(next)
     })
   const setup = { spec, from, to, future: future !== null, past: past !== null }
-  const { memory, group, disk } = createStages(plan, spec, work, watchdog, (text) => did.push(text))
+  const { memory, group, disk } = await createStages(plan, spec, work, watchdog, (text) => did.push(text))
   const stage = isOfGroup(steps) ? group(code) : memory(code)
   if (stage === undefined)
     throw new Refusal(
@@ -238,16 +241,18 @@ interface Stages {
   processes: Stage
 }
 
-function createStages(
+async function createStages(
   plan: ClassPlan,
   spec: Specification | null,
   { directory, stateDirectory }: Pick<Work, 'directory' | 'stateDirectory'>,
   watchdog: Watchdog,
   trace?: (text: string) => void
-): Stages {
+): Promise<Stages> {
   const rerun = { repeatably, opaque: spec?.opaque }
   const others = spec?.others
-  const shared = { rerun, others, clock: codeClock }
+  const standIn = await importStandIn(plan.standIn)
+  const openStandIn = (): StandIn => new StandIn(standIn)
+  const shared = { rerun, others, openStandIn, clock: codeClock }
   codeClock.isRead = false
   const isTicking = spec?.madeUp !== undefined
   const around = { ...shared, defer: queueMicrotask, isTicking, ...(trace === undefined ? {} : { trace }) }
@@ -261,7 +266,7 @@ function createStages(
       isReplicated(code) && spec?.inGroup !== false ? watchdog.wrap(new GroupStage(code, around)) : undefined,
     disk: watchdog.wrap(new DiskStage(code, { ...shared, parent: stateDirectory })),
     // This stage needs no watchdog, because calls to processes have their own time limit.
-    processes: new ProcessStage(code, directory, [...new Set(directories)], others)
+    processes: new ProcessStage(code, directory, [...new Set(directories)], shared)
   }
 }
 

@@ -23,6 +23,7 @@ import type { Obstacle, Response } from '../../../src/spec/invisibility/paired-h
 import type { CodeProcess } from '../../../src/spec/stages/group-stage.ts'
 import type { MemorySurroundings } from '../../../src/spec/stages/memory-stage.ts'
 import { passed } from '../../../src/spec/stages/plain-values.ts'
+import { type CreateFunctions, describeMissingStandIn } from '../../../src/spec/stages/stand-in.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import type { OutwardCall } from '../../../src/versions/chain-interface.ts'
 import type { Link } from '../../../src/versions/link.ts'
@@ -47,6 +48,7 @@ export interface GroupSurroundings {
   lineages: readonly CheckedLineage[]
   placed: readonly Placed[]
   watchdog: Watchdog
+  standIn?: CreateFunctions | undefined
   /** Counts the calls between objects in all groups of the check. */
   work: { calls: number }
   /** The directory for the peers' files. If it is undefined and the code asks for a directory, the check is aborted with NeedsDirectory. */
@@ -101,7 +103,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     this.lineages = around.lineages
     this.#around = around
     this.#isFresh = isFresh
-    this.place()
+    this.place(around.standIn ?? (() => ({})))
     for (const object of this.objects) {
       const { service, code } = object.lineage as CheckedLineage
       const placed = around.placed.find((one) => one.peer === object.host.peer && one.service === service)!
@@ -236,11 +238,14 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const countRuns = (): number => this.lineages.reduce((sum, { code }) => sum + code.route.length, 0)
     const before = countRuns()
     this.#absent = undefined
+    for (const standIn of this.standIns.values()) standIn.missed = undefined
     const route = (): string => (countRuns() > before ? 'ran' : '')
     const held = this.#held
     const unblocked = held === undefined ? run : () => held.during(run)
     const response = await runStep(this.#around, { what, seed, run: unblocked, route, failure })
     this.#hasFailed ||= response.kind === 'none' && ['waits', 'start'].includes(response.obstacle)
+    for (const { missed } of this.standIns.values())
+      if (missed !== undefined) return { kind: 'none', obstacle: 'outside', text: describeMissingStandIn(missed) }
     if (this.#absent === undefined) return response
     return { kind: 'none', obstacle: 'outside', text: `the code calls ${this.#absent}, which the check cannot run` }
   }
@@ -342,7 +347,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const isLost = lost === 'replies'
     const arrival: Arrival = { to: this.#endAt(to) }
     this.#arrivals.set(call, arrival)
-    const sent = { ...toChainCall(call), args: passed(call.args) }
+    const sent = { ...toChainCall(call, from.host), args: passed(call.args) }
     try {
       const value = passed(await process.run(() => to.answer(call.class, sent, call.observersOnly)))
       if (!isLost) return value

@@ -2,6 +2,7 @@
  * Runs the peer under check with a real state directory, for code that uses files (SPEC Q5). It uses the runtime of hosted
  * processes inside this process, and is about 30 times slower than the in-memory stage.
  */
+
 import { access, constants, mkdtemp, readdir, readFile, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -13,7 +14,9 @@ import { answerOfOther } from '../../../src/spec/stages/other-classes.ts'
 import { passed } from '../../../src/spec/stages/plain-values.ts'
 import { isSameButFor, type RerunConditions } from '../../../src/spec/stages/rerun.ts'
 import { type Hooks, RerunDiffers, type Stage, type Subject } from '../../../src/spec/stages/stage.ts'
+import { StandIn } from '../../../src/spec/stages/stand-in.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { PROVIDED } from '../../../src/versions/chain-interface.ts'
 import { simulationSpace } from '../../../src/versions/state-store.ts'
 import { removeTreeSync } from '../../base/files/removed-trees.ts'
 import { ObjectState } from '../../base/sqlite/object-state.ts'
@@ -34,6 +37,8 @@ export interface DiskSurroundings {
   parent?: string | undefined
   rerun?: RerunConditions
   others?: OtherClasses | undefined
+  /** Returns the provided functions for one history. @default there are none */
+  openStandIn?(): StandIn
   /** The simulated clock for histories in which time passes. @default the code sees the real clock */
   clock?: CodeClock
 }
@@ -103,8 +108,13 @@ class DiskSubject implements Subject {
   readonly #outward: RuntimeOutward
   readonly #clock: CodeClock | undefined
 
-  constructor(code: LinkedCode, directory: string, hooks: Hooks, { rerun = {}, others, clock }: DiskSurroundings) {
-    this.#outward = createOutward(others, hooks)
+  constructor(
+    code: LinkedCode,
+    directory: string,
+    hooks: Hooks,
+    { rerun = {}, others, openStandIn, clock }: DiskSurroundings
+  ) {
+    this.#outward = createOutward(others, hooks, openStandIn?.())
     this.#rerun = rerun
     this.#clock = hooks.isTimed === true ? clock : undefined
     this.#code = code
@@ -220,8 +230,15 @@ class DiskSubject implements Subject {
   }
 }
 
-const createOutward = (others: OtherClasses | undefined, hooks: Hooks): RuntimeOutward => ({
-  call: async (call) => passed(answerOfOther(others, { ...call, args: passed(call.args) }, hooks)),
+const createOutward = (
+  others: OtherClasses | undefined,
+  hooks: Hooks,
+  standIn = new StandIn(undefined)
+): RuntimeOutward => ({
+  call: async (call) =>
+    call.class === PROVIDED
+      ? await standIn.answer(call)
+      : passed(answerOfOther(others, { ...call, args: passed(call.args) }, hooks)),
   members: () => [],
   log: () => undefined,
   faulty: () => undefined,

@@ -3,6 +3,7 @@
 import { placementOf } from '../../../src/schedule/placement.ts'
 import type { GroupCheckInit } from '../../../src/spec/group/group-check.ts'
 import type { GroupService, GroupSetup } from '../../../src/spec/group/group-histories.ts'
+import type { CreateFunctions } from '../../../src/spec/stages/stand-in.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import { ChainCode } from './chain-code.ts'
 import type { GroupClass } from './chain-input.ts'
@@ -74,7 +75,8 @@ async function loadLineage(plan: GroupClass, watchdog: Watchdog): Promise<Checke
 export async function prepareGroup<Report>(
   classes: readonly GroupClass[],
   watchdog: Watchdog,
-  check: (init: GroupCheckInit) => Promise<Report>
+  check: (init: GroupCheckInit) => Promise<Report>,
+  standIn?: CreateFunctions
 ): Promise<(directory: string | undefined, init: Omit<GroupCheckInit, 'setup'>) => Promise<Report>> {
   const lineages: CheckedLineage[] = []
   for (const plan of classes) lineages.push(await loadLineage(plan, watchdog))
@@ -89,7 +91,8 @@ export async function prepareGroup<Report>(
   }
   return (directory, init) => {
     const work = { calls: 0 }
-    const open = (isFresh = false) => new CheckedGroup({ peers, lineages, placed, watchdog, directory, work }, isFresh)
+    const open = (isFresh = false) =>
+      new CheckedGroup({ peers, lineages, placed, watchdog, directory, work, standIn }, isFresh)
     const usedBudget = (): number => Math.max(init.usedBudget(), work.calls / (init.histories * CALLS_PER_HISTORY))
     return check({ ...init, usedBudget, setup: { objects: placed, addresses, open, findBrokenLaw } })
   }

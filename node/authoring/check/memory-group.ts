@@ -3,8 +3,9 @@ import { CallError } from '../../../src/errors.ts'
 import { memberOf } from '../../../src/overlay/routing/candidate-order.ts'
 import { MemoryNode, type MemorySurroundings } from '../../../src/spec/stages/memory-stage.ts'
 import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
+import { StandIn } from '../../../src/spec/stages/stand-in.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
-import type { GroupMember, Value } from '../../../src/versions/author-api.ts'
+import type { GroupMember, ProvidedFunctions, Value } from '../../../src/versions/author-api.ts'
 import type { ChainCall, OutwardCall } from '../../../src/versions/chain-interface.ts'
 
 /** The code of one class, which all peers share. */
@@ -29,8 +30,11 @@ export const isHostedOn = (hosts: Hosts, { labels }: GroupPeer): boolean =>
   hosts === 'each' || Object.entries(labels).some(([label, value]) => `${label}=${value}` === hosts.label)
 
 /** Returns a call as its callee receives it. */
-export function toChainCall({ version, method, args, callId, held, position }: OutwardCall): ChainCall {
-  return { version, method, args, callId, held, position }
+export function toChainCall(
+  { version, method, args, callId, held, position }: OutwardCall,
+  { peer }: GroupPeer
+): ChainCall {
+  return { version, method, args, callId, held, position, source: { peer, via: 'class' } }
 }
 
 /** The object of one class on one peer. */
@@ -86,6 +90,8 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
   abstract readonly peers: readonly Peer[]
   abstract readonly lineages: readonly Lineage[]
   readonly objects: GroupObject[] = []
+  /** The provided functions of each peer, which its objects share. */
+  protected readonly standIns = new Map<GroupPeer, StandIn>()
 
   /** Whether the calls of an object arrive at a peer. */
   protected abstract reaches(from: GroupObject, to: Peer): boolean
@@ -95,7 +101,8 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
   protected abstract surround(object: GroupObject): MemorySurroundings
 
   /** Creates the objects, but does not start them. */
-  protected place(): void {
+  protected place(standIn: (peer: Peer) => ProvidedFunctions): void {
+    for (const peer of this.peers) this.standIns.set(peer, new StandIn(() => standIn(peer)))
     const connect = (object: GroupObject): MemorySurroundings => {
       const around = this.surround(object)
       const describe = (one: Peer): GroupMember => ({
@@ -111,6 +118,7 @@ export abstract class MemoryGroup<Peer extends GroupPeer = GroupPeer> {
       const outward = (call: OutwardCall): Promise<Value> => this.route(object, call)
       return {
         ...around,
+        openStandIn: () => this.standIns.get(object.host)!,
         outside: { peer: object.host.peer, group: this.name, members, hosts, outward, ...around.outside }
       }
     }

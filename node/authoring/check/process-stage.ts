@@ -2,18 +2,21 @@
  * Runs the peer under check with real processes, as in a fleet (SPEC Q5). The object and the transform function each get their
  * own process, which a history can kill with SIGKILL. This stage is slow, so it runs only a few histories.
  */
+
 import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { OtherClasses } from '../../../src/spec/model/specification.ts'
 import { answerOfOther } from '../../../src/spec/stages/other-classes.ts'
 import type { Stage, Subject } from '../../../src/spec/stages/stage.ts'
+import { StandIn } from '../../../src/spec/stages/stand-in.ts'
 import { listNeeds } from '../../../src/upgrade/permissions.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { PROVIDED } from '../../../src/versions/chain-interface.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { removeTree } from '../../base/files/removed-trees.ts'
 import type { ObjectProcess, Outward } from '../../peer/process-protocol/host.ts'
 import { ProcessHost } from '../../peer/processes/process-host.ts'
 import { CHECKED, isIdempotent, type LinkedCode, planTransform, selectLinks, withRetries } from './code.ts'
+import type { DiskSurroundings } from './disk-stage.ts'
 
 const STOP_MS = 5_000
 /** The timeout for a call. It matches the watchdog's limit for in-memory calls, so that a busy machine does not cause a false violation. */
@@ -25,14 +28,14 @@ export class ProcessStage implements Stage {
   readonly #directory: string
   /** All histories share one host, so they also share the host's cache of compiled code. */
   readonly #host: ProcessHost
-  readonly #outward: Outward
+  readonly #around: ProcessSurroundings
 
   /**
    * @param directory the directory for the working files of the check, which the caller removes
    * @param codeDirectories the directories that sandboxed processes may read
    */
-  constructor(code: LinkedCode, directory: string, codeDirectories: string[], others?: OtherClasses) {
-    this.#outward = createOutward(others)
+  constructor(code: LinkedCode, directory: string, codeDirectories: string[], around: ProcessSurroundings = {}) {
+    this.#around = around
     this.#code = code
     this.#directory = directory
     // Authors run the check on their own code, so the code is granted everything that it asks for.
@@ -45,7 +48,7 @@ export class ProcessStage implements Stage {
 
   async open(): Promise<Subject> {
     const directory = await mkdtemp(join(this.#directory, 'history-'))
-    const subject = new ProcessSubject(this.#code, this.#host, directory, this.#outward)
+    const subject = new ProcessSubject(this.#code, this.#host, directory, createOutward(this.#around))
     await subject.start()
     return subject
   }
@@ -124,8 +127,13 @@ class ProcessSubject implements Subject {
   }
 }
 
-const createOutward = (others: OtherClasses | undefined): Outward => ({
-  call: async (request) => Encoded.of(answerOfOther(others, { ...request, args: request.args.value as Value[] })),
-  members: () => [],
-  log: () => undefined
-})
+type ProcessSurroundings = Pick<DiskSurroundings, 'others' | 'openStandIn'>
+
+function createOutward({ others, openStandIn }: ProcessSurroundings): Outward {
+  const standIn = openStandIn?.() ?? new StandIn(undefined)
+  const call: Outward['call'] = async (request) => {
+    const decoded = { ...request, args: request.args.value as Value[] }
+    return Encoded.of(request.class === PROVIDED ? await standIn.answer(decoded) : answerOfOther(others, decoded))
+  }
+  return { call, members: () => [], log: () => undefined }
+}

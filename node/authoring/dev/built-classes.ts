@@ -5,13 +5,16 @@ import { existsSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { signatureGraphsIn } from '../../base/types/type-graph.ts'
 import { typesFile } from '../../base/types/types-file.ts'
 import type { Signatures } from '../../peer/gateway/calls.ts'
 import type { LinkPlan } from '../../peer/process-protocol/host.ts'
 import {
+  buildStandIn,
   findUpgrade,
   isModule,
+  locateStandIn,
   modulesOf,
   readDeclarations,
   readDefinition,
@@ -38,12 +41,16 @@ export interface BuiltClass {
   required: number
   /** The declared types of each link, by version. */
   signatures: ReadonlyMap<number, Signatures>
+  /** What each version needs, as far as its upgrade is at hand. */
+  needs: ReadonlyMap<number, Needs | undefined>
 }
 
 export interface BuiltClasses {
   classes: BuiltClass[]
   /** The directories of the author's own sources. */
   sources: string[]
+  /** The path of the built stand-in for provided functions. */
+  standIn: string | undefined
   /** A hash of the built code. */
   hash: string
 }
@@ -96,7 +103,8 @@ export async function buildClasses(source: string, work: string, paths: readonly
     ? buildUpgrade(definition, directory, before, paths)
     : buildAlone(definition, directory))
   const { modules } = build
-  const read = [upgrade]
+  const standInSource = locateStandIn(definition, directory)
+  const read = [upgrade, standInSource ?? upgrade]
   const hash = createHash('sha256')
   for (const [path, contents] of modules) {
     const file = join(directory, path)
@@ -117,18 +125,21 @@ export async function buildClasses(source: string, work: string, paths: readonly
     const isWritten = past !== undefined && definition.classes[at]!.past?.startsWith('./') === true
     const links = [...older, ...(past === undefined ? [] : [past]), current]
     const signatures = new Map<number, Signatures>()
+    const needs = new Map([[definition.version, one.needs ?? undefined]])
     for (const { version, className } of links) {
       const file = typesFile(className)
       const entry = parents.find(({ content }) => content.version === version)
+      if (entry !== undefined) needs.set(version, entry.content.classes.find(({ to }) => to === className)?.needs)
       const text = entry === undefined ? undefined : await readFormerText(entry, paths, file)
       // Without its upgrade file, an earlier version is assumed to have the present types.
       const own = new TextDecoder().decode(modules.get(file))
       signatures.set(version, signatureGraphsIn(text ?? own, className))
     }
-    classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1, signatures })
+    classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1, signatures, needs })
   }
   const isOwn = (path: string): boolean => existsSync(path) && !path.includes('/node_modules/')
-  return { classes, sources: [...new Set(read.map((file) => dirname(file)))].filter(isOwn), hash: basename(built) }
+  const sources = [...new Set(read.map((file) => dirname(file)))].filter(isOwn)
+  return { classes, sources, standIn: await buildStandIn(standInSource, work), hash: basename(built) }
 }
 
 /**

@@ -8,9 +8,12 @@ import { join, resolve } from 'node:path'
 import { pino } from 'pino'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
+import { describeMissingStandIn, StandIn } from '../../../src/spec/stages/stand-in.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
+import { PROVIDED } from '../../../src/versions/chain-interface.ts'
 import { asCalled, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { encodeArguments, MAX_TIMEOUT_MS } from '../../base/encoding/call.ts'
+import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { interruption, withProcesses, withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { probePort } from '../../base/os/listening-ports.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
@@ -20,6 +23,7 @@ import type { Gateway } from '../../peer/gateway/gateway.ts'
 import { MemoryBudget } from '../../peer/gateway/memory-budget.ts'
 import { createApplication } from '../../peer/listeners/base-server.ts'
 import type { Outward } from '../../peer/process-protocol/host.ts'
+import { importStandIn } from '../check/stand-in-module.ts'
 import { type BuiltClass, buildClasses } from './built-classes.ts'
 import { PEER, RunningClass } from './running-class.ts'
 
@@ -114,6 +118,10 @@ class Session {
   readonly #budget = new MemoryBudget()
   #watchers: FSWatcher[] = []
   #hash = ''
+  #classes: readonly BuiltClass[] = []
+  /** It keeps its state until its own code changes. */
+  #standIn = new StandIn(undefined)
+  #standInPath: string | undefined
   #isClosed = false
   #settling: NodeJS.Timeout | undefined
   #reloading = Promise.resolve()
@@ -162,9 +170,11 @@ class Session {
 
   async #build(): Promise<void> {
     const { source, parents } = this.#init
-    const { classes, sources, hash } = await buildClasses(source, join(this.#work, 'built'), parents)
+    const { classes, sources, standIn, hash } = await buildClasses(source, join(this.#work, 'built'), parents)
     if (this.#isClosed) return
     this.#watch(sources)
+    this.#classes = classes
+    await this.#loadStandIn(standIn)
     if (hash === this.#hash) return
     const isFirst = this.#hash === ''
     this.#hash = hash
@@ -184,6 +194,16 @@ class Session {
     // These ports are assigned last, so that the ports of the classes do not depend on how many older versions there are.
     for (const running of this.#running.values()) await this.#open(running, running.versions)
     if (!isFirst) this.#init.say('reloaded')
+  }
+
+  async #loadStandIn(path: string | undefined): Promise<void> {
+    if (path !== this.#standInPath) this.#standIn = new StandIn(await importStandIn(path))
+    this.#standInPath = path
+    const missing = this.#standIn.listMissing(this.#classes.flatMap(({ needs }) => [...needs.values()]))
+    if (missing.length > 0)
+      this.#init.say(
+        `${describeMissingStandIn(missing.join(', '))}, so the methods that need one fail; write standIn: './stand-in.ts' in upgrade.ts`
+      )
   }
 
   #watch(directories: readonly string[]): void {
@@ -282,9 +302,17 @@ class Session {
     )
   }
 
+  async #callOutward(caller: string, call: Parameters<Outward['call']>[0]): Promise<Encoded> {
+    if (call.class !== PROVIDED)
+      return await this.#at(call.class).call({ ...call, source: { peer: PEER, via: 'class' } })
+    const needs = this.#classes.find(({ name }) => name === caller)?.needs
+    const decoded = { ...call, args: call.args.value as Value[] }
+    return Encoded.of(await this.#standIn.answer(decoded, (version) => needs?.get(version)))
+  }
+
   #outwardOf(name: string): Outward {
     return {
-      call: (call) => this.#at(call.class).call(call),
+      call: (call) => this.#callOutward(name, call),
       members: () => [{ peer: PEER, self: true, reachable: true }],
       hosts: (className) => (this.#running.has(className) ? [{ peer: PEER, self: true, reachable: true }] : []),
       log: (message, { stream: _, link: __, stack, ...fields }) => {

@@ -35,7 +35,7 @@ import { checkClass, checkHookNames, forwardingWarnings, interceptionWarnings } 
 import { newPermissions, warnAboutOpenMethods } from './checks/new-permissions.ts'
 import { addDescriptions } from './description-file.ts'
 import { keepWritableRoots } from './earlier-releases.ts'
-import { type Declared, findUpgrade, readDefinition } from './modules/author-modules.ts'
+import { type Declared, findUpgrade, locateStandIn, readDefinition } from './modules/author-modules.ts'
 import { type BuiltFile, bundledPath, describeOwnFile, largestFirst } from './modules/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './modules/built-upgrade.ts'
 import { warnAboutDetour } from './modules/same-release.ts'
@@ -121,6 +121,8 @@ export interface FinishedUpgrade {
   /** The methods whose behaviour is meant to change, keyed by the class's name in the new version. */
   changes: Record<string, readonly string[]>
   examples: Record<string, CallExamples>
+  /** The absolute path of the source of the stand-in. */
+  standIn?: string | undefined
 }
 
 export interface Packed {
@@ -426,7 +428,8 @@ function readCheckFields(
  */
 export async function pack(options: PackOptions): Promise<Packed> {
   const { definition, directory, files, texts } = options.given ?? (await readSource(options.source))
-  return await packBuilt(options, definition, async (before) => {
+  const located = { ...definition, standIn: locateStandIn(definition, directory) }
+  return await packBuilt(options, located, async (before) => {
     const built = await buildUpgrade(definition, directory, before, options.files, options.retired, texts)
     for (const [path, contents] of files) built.modules.set(path, contents)
     return built
@@ -492,7 +495,7 @@ const listRestored = ({ parents, corrected }: PackOptions): Map<string, ClassInF
 /** Like `pack`, but the caller supplies the definition and the build step. @param build receives the classes that the upgrade replaces */
 export async function packBuilt(
   options: PackOptions,
-  { version, description, replaces, again, classes: defined }: UpgradeDefinition,
+  { version, description, replaces, again, standIn, classes: defined }: UpgradeDefinition,
   build: (before: ReadonlyMap<string, ClassInForce>) => Promise<BuiltUpgrade>
 ): Promise<Packed> {
   const earlier = [...options.parents, ...(options.rivals ?? [])]
@@ -556,7 +559,12 @@ export async function packBuilt(
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
   const upgrade = parseEntry(entry)
   checkReplaced(upgrade, options, earlier)
-  await options.verify?.({ upgrade, bundle: bundle.bytes!, ...readCheckFields(defined, upgrades, options.parents) })
+  await options.verify?.({
+    upgrade,
+    bundle: bundle.bytes!,
+    standIn,
+    ...readCheckFields(defined, upgrades, options.parents)
+  })
   const { out } = options
   if (options.isDerived !== true) await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
   const { hash } = upgrade

@@ -7,8 +7,10 @@ import type { MemorySurroundings } from '../../../src/spec/stages/memory-stage.t
 import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 import type { Hosts } from '../../../src/upgrade/define.ts'
 import type {
+  CallSource,
   Declared,
   ObjectStatics,
+  ProvidedFunctions,
   SimulationStatics,
   TransformContext,
   TransformFunction,
@@ -18,6 +20,7 @@ import { calledObject } from '../../../src/versions/called-object.ts'
 import type { ChainCall, OutwardCall } from '../../../src/versions/chain-interface.ts'
 import { exact, exactTransformContext } from '../../../src/versions/exact-context.ts'
 import { checkStorable } from '../../../src/versions/exact-values.ts'
+import { currentContext } from '../../../src/versions/nested-calls.ts'
 import { simulationSpace } from '../../../src/versions/state-store.ts'
 import { encodeArguments } from '../../base/encoding/call.ts'
 import { makeTemporaryDirectory, type TemporaryDirectory } from '../../base/files/temporary-directories.ts'
@@ -80,6 +83,8 @@ export interface TestGroupInit {
   peers?: number | readonly TestPeerInit[]
   /** The name of the group. @default 'test' */
   group?: string
+  /** Returns the functions that the classes on a peer find in `context.provided`. @default a call of one throws */
+  standIn?(peer: TestPeer): ProvidedFunctions
 }
 
 export interface LoggedLine {
@@ -104,8 +109,10 @@ export interface TestPeer {
    * call starts the future adapter.
    * @param version the version that the caller was written for
    * @default the object's current version
+   * @param caller the value of `context.caller`
+   * @default a program on this peer
    */
-  object<Class = any>(className: string, version?: number): Declared<Class>
+  object<Class = any>(className: string, version?: number, caller?: CallSource): Declared<Class>
   /**
    * Returns the entries of `context.state`.
    * @param version an adapter's version, to get that adapter's own entries
@@ -210,7 +217,7 @@ class MemoryPeer implements TestPeer {
     this.#group = group
   }
 
-  object<Class = any>(className: string, version?: number): Declared<Class> {
+  object<Class = any>(className: string, version?: number, source?: CallSource): Declared<Class> {
     const answer = async (method: string, args: Value[]) => {
       this.#calls += 1
       const object = this.#group.objectOn(this, className)
@@ -220,7 +227,9 @@ class MemoryPeer implements TestPeer {
         method,
         args,
         callId,
-        held: false
+        source,
+        // A stand-in runs in the context of the method that has called it.
+        held: currentContext()?.held ?? false
       })
     }
     return calledObject(answer) as Declared<Class>
@@ -258,7 +267,7 @@ export class MemoryTestGroup extends MemoryGroup<MemoryPeer> implements TestGrou
   /** The objects whose start has begun. The others neither take calls nor need to be stopped. */
   readonly #started = new Set<GroupObject>()
 
-  constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
+  constructor({ classes, peers = 1, group = 'test', standIn = () => ({}) }: TestGroupInit) {
     super()
     this.name = group
     this.lineages = Object.entries(classes).map(([name, one]) => buildLineage(name, one))
@@ -267,7 +276,7 @@ export class MemoryTestGroup extends MemoryGroup<MemoryPeer> implements TestGrou
     for (const { name, peer } of this.peers)
       if (this.peers.some((other) => other.peer !== peer && [other.name, other.peer].includes(name)))
         throw new RangeError(`"${name}" names two peers of the test group; give each peer its own "name"`)
-    this.place()
+    this.place(standIn)
   }
 
   async start(): Promise<void> {
@@ -291,9 +300,11 @@ export class MemoryTestGroup extends MemoryGroup<MemoryPeer> implements TestGrou
     return to === from.host || to.isReachable
   }
 
-  protected async deliver(_from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+  protected async deliver(from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
     if (!this.#started.has(to)) throw new CallError('Unavailable', `${to.host.name} has not started ${call.class} yet`)
-    return await this.#outside.runInAsyncScope(() => answerCopy(to, call.class, toChainCall(call), call.observersOnly))
+    return await this.#outside.runInAsyncScope(() =>
+      answerCopy(to, call.class, toChainCall(call, from.host), call.observersOnly)
+    )
   }
 
   protected surround({ host, lineage }: GroupObject): MemorySurroundings {

@@ -5,7 +5,7 @@
 import { CallError, nameOf, notExecuted } from '../../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../../src/names.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
-import type { CallTarget, Value } from '../../../src/versions/author-api.ts'
+import type { CallSource, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { isPosition } from '../../../src/versions/call-order.ts'
 import { findInexact, InexactValue, TOO_LARGE } from '../../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
@@ -39,6 +39,8 @@ export interface Call {
   object?: string | undefined
   /** The object whose code is making the call (SPEC A8). */
   by?: string | undefined
+  /** It is set unless `by` tells whether a class or a program has made the call. Only `gateway` is sent to other peers. */
+  via?: 'gateway' | 'unknown' | undefined
   /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
   /** The place of a nested call in the order of calls (SPEC V19). It is not accepted from clients. */
@@ -55,6 +57,13 @@ export interface Call {
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
 }
+
+/** The fields that say on whose behalf a call is made. They are never taken from a user's request. */
+export type CallMarks = Partial<Pick<Call, 'held' | 'observersOnly' | 'isFromRehearsal' | 'position' | 'via'>>
+
+/** Returns whose call the sender claims to pass on (SPEC V23). */
+export const viaOf = ({ via, by }: Pick<Call, 'via' | 'by'>): CallSource['via'] =>
+  via ?? (by === undefined ? 'program' : 'class')
 
 /** The part of AbortSignal that calls use. */
 export interface CallSignal {
@@ -75,6 +84,7 @@ export interface ReceivedCall extends Omit<Call, 'signal'> {
   wait?: CallWait | undefined
   /** Names the caller in the log of a failed call. */
   caller?: string | undefined
+  source?: CallSource | undefined
 }
 
 /** Follows whether a call has waited for a change in its object's process (SPEC N32). All copies of a call share it. */

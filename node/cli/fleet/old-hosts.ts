@@ -2,7 +2,8 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
-import { isTooOld, type OldHost, refuseOldHosts } from '../../../src/supported-releases.ts'
+import { isTooOld, type OldHost, refuseFunctionsFor, refuseOldHosts } from '../../../src/supported-releases.ts'
+import { needsFunctions } from '../../../src/upgrade/permissions.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { type Connect, withConnection } from '../connection.ts'
 import { forEachConcurrently } from './ticket-survey.ts'
@@ -56,4 +57,17 @@ function askPeer({ connect, options }: Fleet, { addresses }: PeerStatus): Promis
 export async function checkReleases(fleet: Fleet, status: Status, outcome = 'nothing was signed'): Promise<void> {
   const found = await findOldHosts(fleet, status)
   if (found.size > 0) throw refuseOldHosts([...found.values()], outcome)
+}
+
+/** @throws Refusal `PeerTooOld` if a version needs provided functions, and a known peer does not support them */
+export function checkFunctionSupport(
+  { version, classes }: { version: number; classes: Parameters<typeof needsFunctions>[0] },
+  { peers }: Status
+): void {
+  if (!needsFunctions(classes)) return
+  const refusal = refuseFunctionsFor(
+    version,
+    peers.filter(({ gone }) => !gone)
+  )
+  if (refusal !== undefined) throw refusal
 }

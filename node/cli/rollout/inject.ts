@@ -125,8 +125,9 @@ export async function injectUpgrade(
     // The connection learns the addresses of the other peers from this status.
     const before = await connection.status().catch(toRefusal)
     if (!(before instanceof Refusal) && (await isNewVersion(file.envelope, before))) {
-      const { checkReleases } = await import('../fleet/old-hosts.ts')
+      const { checkFunctionSupport, checkReleases } = await import('../fleet/old-hosts.ts')
       await checkReleases({ connect, options }, before, `version ${version} was not sent`)
+      checkFunctionSupport(file.envelope.content, before)
     }
     const answer = await upload(connection, file, terminal)
     const status = await connection.status().catch(toRefusal)

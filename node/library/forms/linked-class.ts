@@ -63,6 +63,8 @@ const NAMES = [
   'group',
   'version',
   'callId',
+  'caller',
+  'provided',
   'self',
   'members',
   'hosts',

@@ -18,7 +18,8 @@ export const toEarlierCall = (call: Call): Call => ({
   ...call,
   callId: toEarlierId(call),
   isFromRehearsal: false,
-  needsSharedData: false
+  needsSharedData: false,
+  via: undefined
 })
 
 /** The id gets the prefix if the call has the mark, and loses it if a client has merely chosen such an id. */

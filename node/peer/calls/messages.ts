@@ -69,6 +69,7 @@ const HELD = 1
 const OBSERVERS_ONLY = 2
 const FROM_REHEARSAL = 4
 const NEEDS_SHARED_DATA = 8
+const FROM_GATEWAY = 16
 const MAX_FLAGS = 2 ** 31 - 1
 
 /** @throws Refusal Malformed */
@@ -98,6 +99,7 @@ function readCall(payload: Uint8Array): CallFrame {
     observersOnly: (flags & OBSERVERS_ONLY) !== 0,
     isFromRehearsal: (flags & FROM_REHEARSAL) === 0 ? undefined : true,
     needsSharedData: (flags & NEEDS_SHARED_DATA) === 0 ? undefined : true,
+    via: (flags & FROM_GATEWAY) === 0 ? undefined : 'gateway',
     entry: entry ?? undefined,
     object: object ?? undefined,
     by: by ?? undefined,
@@ -124,7 +126,8 @@ export function writeCall(call: Call, id: number): Parts {
     (call.held ? HELD : 0) +
     (call.observersOnly ? OBSERVERS_ONLY : 0) +
     (call.isFromRehearsal ? FROM_REHEARSAL : 0) +
-    (call.needsSharedData ? NEEDS_SHARED_DATA : 0)
+    (call.needsSharedData ? NEEDS_SHARED_DATA : 0) +
+    (call.via === 'gateway' ? FROM_GATEWAY : 0)
   const timeoutMs = Math.max(0, Math.round(call.timeoutMs))
   const fields: unknown[] = [id, call.class, call.version, call.method, call.callId, timeoutMs, flags]
   if ((entry ?? object ?? by ?? simulates ?? position) !== undefined)

@@ -14,6 +14,7 @@ import type { MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import {
   type Call,
+  type CallMarks,
   checkCall,
   encodeArguments,
   MAX_CALL_ID_LENGTH,
@@ -83,7 +84,7 @@ export class Router {
   }
 
   /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
-  call(request: RoutedRequest): Promise<Value> {
+  call(request: RoutedRequest, marks?: CallMarks): Promise<Value> {
     const { class: className, version, method, to, id, timeoutMs = DEFAULT_TIMEOUT_MS, signal, onAttempt } = request
     let args: Encoded
     try {
@@ -105,7 +106,8 @@ export class Router {
       isUntargeted: false,
       needsSharedData: false,
       entry: undefined,
-      signal
+      signal,
+      ...marks
     }
     return this.#route(call, to, onAttempt).then(decoded)
   }

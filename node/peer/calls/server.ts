@@ -212,7 +212,10 @@ export class CallServer {
     if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is already in flight`)
     if (this.#usedCredit + cost > WINDOW_BYTES)
       throw new Refusal('Oversize', 'the caller sent more data than the flow control window allows')
-    if (this.#init.isEarlier) frame.isFromRehearsal = hasEarlierMark(frame)
+    if (this.#init.isEarlier) {
+      frame.isFromRehearsal = hasEarlierMark(frame)
+      frame.via = 'unknown'
+    }
     const signal = new ReceivedCallSignal()
     // Reuse the frame object as the call, to avoid a copy.
     const call = frame as unknown as Received

@@ -22,7 +22,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
+import type { CallRequest, ProvidedFunctions, Value } from '../../../src/versions/author-api.ts'
 import type { PendingSubmissions } from '../bundles/pending-submissions.ts'
 import { CALL_PROTOCOLS } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
@@ -30,6 +30,7 @@ import { applyTestSpeed, SPEED_VARIABLE } from '../config/test-speed.ts'
 import type { Status, StatusRequest } from '../status/report/status.ts'
 import { describeRestore, returnRequestFile } from '../store/data-directory.ts'
 import { LocalListeners } from './calls/local-listeners.ts'
+import { takeInheritedMarks } from './calls/provided-calls.ts'
 import { toExitNotice } from './exit-notice.ts'
 import { keepPeerHints } from './hint-writer.ts'
 import { createMonitors, type Monitors } from './monitors.ts'
@@ -55,6 +56,8 @@ export interface RunningPeer {
   /** In a private fleet, the dashboard needs this token in its query, as in `?token=…`. */
   readonly httpToken: string | undefined
   call(request: CallRequest): Promise<Value>
+  /** Provides further functions to the classes on this peer, or replaces those of the same names. @throws Refusal Usage */
+  provide(functions: ProvidedFunctions): void
   status(): Status
   readonly injection: PendingSubmissions
   close(): Promise<void>
@@ -175,7 +178,11 @@ class Daemon implements StartedPeer {
   }
 
   call(request: CallRequest): Promise<Value> {
-    return this.#parts.router.call(request)
+    return this.#parts.router.call(request, takeInheritedMarks())
+  }
+
+  provide(functions: ProvidedFunctions): void {
+    this.#parts.functions.add(functions)
   }
 
   status(request?: StatusRequest): Status {

@@ -28,6 +28,7 @@ const REPLACED: ReadonlySet<Event['type']> = new Set([
   'wanted',
   'readiness',
   'addresses',
+  'provided',
   'provisions',
   'data-use',
   'route-words'

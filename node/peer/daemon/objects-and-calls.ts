@@ -86,7 +86,7 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
     restores: () => platform.applications,
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
-      call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf }),
+      call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf, provided: below }),
       members: () => core.members(),
       hosts: (className, version) => listHosts(core, className, version, (peer) => below.network.reachable(peer)),
       watchMembers: (changed) => changes.watch(changed),

@@ -5,6 +5,7 @@
 
 import type { Candidate } from '../../../src/overlay/routing/directory.ts'
 import type { GroupMember } from '../../../src/versions/author-api.ts'
+import type { ProvidedCall } from '../../../src/versions/provided.ts'
 import type { Call } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import type { Router } from '../calls/router.ts'
@@ -34,6 +35,8 @@ export interface DirectCalls {
   }): Pick<Router, 'route'>
   /** Makes one attempt to call a peer, which may be this one. Rejects with CallError. */
   send(candidate: Candidate, call: Call): Promise<Encoded>
+  /** Calls a function of the program that embeds this peer, on behalf of an object. Rejects with CallError. */
+  callProvided(object: string, call: Call & ProvidedCall): Promise<Encoded>
   /** Returns what `context.hosts` would return now, by the name of the class. */
   listHosts(): Map<string, GroupMember[]>
 }

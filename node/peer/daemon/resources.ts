@@ -29,6 +29,7 @@ import { listConfiguredPaths } from '../processes/volumes/own-directories.ts'
 import { storeFile } from '../store/data-directory.ts'
 import { migrateStore } from '../store/earlier-releases.ts'
 import { openStore, type Store } from '../store/store.ts'
+import type { FunctionRegistry } from './calls/function-registry.ts'
 import { InstalledRelease } from './installed-release.ts'
 import { Listening, ownAddress } from './joining/default-listen-address.ts'
 import { contactsOf } from './joining/joining.ts'
@@ -55,6 +56,8 @@ export interface PeerOptions extends Configuration {
   host?: Host
   /** The libp2p node of another program, on which the peer runs (SPEC N40). @default the peer starts a node of its own */
   borrowed?: BorrowedNode
+  /** The functions of the program that embeds the peer (SPEC V22). @default none */
+  functions?: FunctionRegistry
   /** Additional checks, whose problems are reported together with problems in the settings. */
   checks?: readonly Check[]
   /**

@@ -17,6 +17,7 @@ import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import { describeSandboxFault } from '../processes/sandbox.ts'
+import { FunctionRegistry } from './calls/function-registry.ts'
 import { EventLoop, type Upcalls } from './event-loop.ts'
 import { contactsOf } from './joining/joining.ts'
 import { PeerChanges } from './peer-changes.ts'
@@ -30,6 +31,7 @@ export interface RunningCore {
   readonly loop: EventLoop
   readonly upcalls: EventEmitter<Upcalls>
   readonly changes: PeerChanges
+  readonly functions: FunctionRegistry
   readonly logs: Logs
   post(event: Event): void
   /** Returns the wall-clock time that this peer acts on, as Unix time in milliseconds. */
@@ -58,7 +60,10 @@ export function createRunningCore(resources: Resources): RunningCore {
   })
   const changes = new PeerChanges()
   upcalls.on('settled', () => changes.notify())
-  return { core, stateMachine, loop, upcalls, changes, logs, post: (event) => loop.post(event), now: () => loop.time() }
+  const post = (event: Event): void => loop.post(event)
+  const { functions = new FunctionRegistry() } = options
+  functions.onChange = () => post({ type: 'provided', names: functions.names })
+  return { core, stateMachine, loop, upcalls, changes, functions, logs, post, now: () => loop.time() }
 }
 
 export function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
@@ -75,6 +80,7 @@ export function peerInit({ options, snapshot, network, key, entitlement, sandbox
     // A rehearsal starts processes of its own, which a host that was passed in may not expect.
     ...(options.host !== undefined && { rehearses: false }),
     ...(sandbox.bwrap === null ? {} : { allowed: options.allow }),
+    provided: options.functions?.names,
     sandboxFault: describeSandboxFault(options.sandbox, sandbox),
     bootstrap: contactsOf(options.bootstrap),
     ...(uploadHours === null ? {} : { uploadHours: uploadHoursOf(uploadHours) }),

@@ -9,6 +9,7 @@ import { readUnverifiedRecord } from '../../../src/overlay/protocol/record-signi
 import { parseRoot } from '../../../src/trust/root.ts'
 import { parseEntry, parseStatement, parseTicket } from '../../../src/trust/signed-metadata.ts'
 import type { UnknownFields } from '../../../src/unknown-fields.ts'
+import { needsFunctions } from '../../../src/upgrade/permissions.ts'
 import type { OverlayVersion } from './overlay-versions.ts'
 
 type Parser = (bytes: Uint8Array) => { readonly unknown?: UnknownFields | undefined }
@@ -17,6 +18,12 @@ function parseRecordAndTicket(bytes: Uint8Array): ReturnType<Parser> {
   const { body, unknown } = readUnverifiedRecord(bytes)
   if (unknown !== undefined || body.ticket === undefined) return { unknown }
   return parseTicket(Buffer.from(body.ticket))
+}
+
+/** This release knows `needs.provided`, but 0.11.0 does not. */
+function parseEarlierEntry(bytes: Uint8Array): ReturnType<Parser> {
+  const { content, unknown } = parseEntry(bytes)
+  return { unknown: needsFunctions(content.classes) ? { all: ['provided'], required: [] } : unknown }
 }
 
 function testWith(parse: Parser): (bytes: Uint8Array) => boolean {
@@ -29,7 +36,7 @@ function testWith(parse: Parser): (bytes: Uint8Array) => boolean {
 
 export const HAS_UNKNOWN_FIELD = {
   root: testWith(parseRoot),
-  entry: testWith(parseEntry),
+  entry: testWith(parseEarlierEntry),
   statement: testWith(parseStatement),
   record: testWith(parseRecordAndTicket)
 } as const

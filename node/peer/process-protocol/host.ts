@@ -14,7 +14,7 @@ import type {
 import type { Volumes } from '../../../src/upgrade/application/volumes.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import type { Value } from '../../../src/versions/author-api.ts'
+import type { CallSource, Value } from '../../../src/versions/author-api.ts'
 import type { DelegateCall } from '../../../src/versions/caller-side-links.ts'
 import type { Count } from '../../../src/versions/class-metrics.ts'
 import type { InPlaceContext, InPlaceOutcome, MigrateTrial } from '../../../src/versions/in-place-transform.ts'
@@ -135,6 +135,8 @@ export type HostCall = Pick<
   from?: string
   /** Names the caller in the log of a failed call. */
   caller?: string | undefined
+  /** The value of `context.caller`. @default a program on this peer */
+  source?: CallSource | undefined
   /**
    * Whether the call continues a raw HTTP request that is already in progress. A continuing call is accepted even while the
    * object is stopping.
@@ -175,7 +177,7 @@ export interface CallerSideProcess {
 
 /** The daemon's services that hosted code can use. */
 export interface Outward {
-  /** Calls another object. The call's signal is aborted when the calling process exits. */
+  /** Calls another object, or a provided function. The call's signal is aborted when the calling process exits. */
   call(call: Call & { to: Target; shippedBy?: number | undefined }): Promise<Encoded>
   members(): { peer: string; self: boolean; reachable: boolean }[]
   /** Returns the peers that have installed a class. By default, no host is known. */

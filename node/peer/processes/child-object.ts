@@ -192,6 +192,8 @@ export class ChildObject implements ObjectProcess {
       mayWait,
       caller,
       isFromRehearsal,
+      call.source?.peer ?? this.#plan.peer,
+      call.source?.via ?? 'program',
       args
     ]
     const { conversation } = this.#hosted

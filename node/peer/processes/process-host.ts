@@ -16,6 +16,7 @@ import {
 } from '../../../src/upgrade/application/application-description.ts'
 import { isInWritable } from '../../../src/upgrade/application/volumes.ts'
 import { grantedNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
+import { MAX_OUTWARD_TIMEOUT_MS, PROVIDED } from '../../../src/versions/chain-interface.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../../src/versions/class-metrics.ts'
 import { MAX_TRIAL_DIRECTORIES } from '../../../src/versions/in-place-transform.ts'
 import { isWithin } from '../../base/files/byte-paths.ts'
@@ -73,7 +74,7 @@ const ASK_FRAME_BYTES = MIB
  * message is validated.
  */
 const outwardCallSchema = z.strictObject({
-  class: nameSchema,
+  class: z.union([z.literal(PROVIDED), nameSchema]),
   version: versionSchema,
   method: nameSchema,
   to: z
@@ -89,7 +90,7 @@ const outwardCallSchema = z.strictObject({
     .optional(),
   callId: z.string().max(1000),
   held: z.boolean(),
-  timeoutMs: z.number().min(0).max(3_600_000),
+  timeoutMs: z.number().min(0).max(MAX_OUTWARD_TIMEOUT_MS),
   observersOnly: z.boolean(),
   isFromRehearsal: z.boolean().optional(),
   position: z.string().optional(),
@@ -480,8 +481,8 @@ export class ProcessHost implements ServerHost {
     return {
       ended,
       call: (visit) => {
-        const { run, method, args, callId, held, timeoutMs } = visit
-        return conversation.call('visit', visit, [run, method, callId, held, timeoutMs, args])
+        const { run, method, args, callId, held, timeoutMs, source } = visit
+        return conversation.call('visit', visit, [run, method, callId, held, timeoutMs, source?.via ?? 'program', args])
       },
       kill: () => hosted.kill('the peer terminated it')
     }

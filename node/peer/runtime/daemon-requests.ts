@@ -6,7 +6,7 @@ import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { ScheduleFacts } from '../../../src/schedule/custom-api.ts'
-import type { GroupMember, Value } from '../../../src/versions/author-api.ts'
+import type { CallSource, GroupMember, Value } from '../../../src/versions/author-api.ts'
 import type { CallerSideLinks } from '../../../src/versions/caller-side-links.ts'
 import type { OutwardCall } from '../../../src/versions/chain-interface.ts'
 import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
@@ -39,7 +39,15 @@ import type { ThrownErrors } from './thrown-errors.ts'
 import type { Transform } from './transform.ts'
 import { runObjectOnce, runTransformOnce } from './warm-up.ts'
 
-type VisitArguments = [run: number, method: string, callId: string, held: boolean, timeoutMs: number, args: Encoded]
+type VisitArguments = [
+  run: number,
+  method: string,
+  callId: string,
+  held: boolean,
+  timeoutMs: number,
+  via: CallSource['via'],
+  args: Encoded
+]
 
 /** The file descriptor of the pipe to the daemon. */
 const PIPE = 3
@@ -154,10 +162,10 @@ const handlers: Handlers = {
     })
     flushCompileCache()
   },
-  visit: async ([run, method, callId, held, timeoutMs, passed]: VisitArguments) => {
+  visit: async ([run, method, callId, held, timeoutMs, via, passed]: VisitArguments) => {
     if (callerSideLinks === null) throw new Error('no adapter has been loaded in this process')
     const args = passed.value as Value[]
-    const answer = callerSideLinks.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
+    const answer = callerSideLinks.call({ run, method, args, callId, held, via, leftMs: countdown(timeoutMs) })
     return encoded(await reported(`${method} threw`, answer, { callId, args }))
   },
   'warm-transform': async ([plan]: [TransformPlan]) => {

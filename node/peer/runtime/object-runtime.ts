@@ -24,6 +24,7 @@ import {
 } from '../../../src/http-method.ts'
 import type { ScheduleContext, ScheduleFacts, ScheduleResult } from '../../../src/schedule/custom-api.ts'
 import type {
+  CallSource,
   GroupMember,
   HostedObject,
   ObjectContext,
@@ -264,9 +265,10 @@ export class ObjectRuntime {
 
   #serviceOf(version: number): Promise<RequestService> {
     if (this.#rawVersions.size === 0) throw new Error('the object has no program that accepts connections')
+    const source: CallSource = { peer: this.#plan.peer, via: 'gateway' }
     const call = (step: Step) => {
       const args = [step as unknown as Value]
-      return this.#started.call({ version, method: HTTP_METHOD, args, callId: newCallId(), held: false })
+      return this.#started.call({ version, method: HTTP_METHOD, args, callId: newCallId(), held: false, source })
     }
     // This is loaded on demand, because most objects have no HTTP clients whose requests need translation. A failure is not
     // cached, because it may be temporary, for example at the open file limit.
@@ -595,6 +597,8 @@ type CallArguments = [
   mayWait: boolean,
   caller: string | null,
   isFromRehearsal: boolean,
+  peer: string,
+  via: CallSource['via'],
   args: Encoded
 ]
 
@@ -627,6 +631,8 @@ export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress 
         mayWait,
         caller,
         isFromRehearsal,
+        peer,
+        via,
         encodedArgs
       ] = fields
       const ticket = new Ticket(tickets, id, encodedArgs.bytes.byteLength, mayWait)
@@ -645,7 +651,8 @@ export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress 
         simulates,
         continues,
         position,
-        isFromRehearsal
+        isFromRehearsal,
+        source: { peer, via }
       }
       const answer = runtime().call(call)
       if (!(answer instanceof Promise)) return encoded(answer, method)

@@ -8,6 +8,7 @@
  */
 
 import { getOrInsert, memoize, setBounded } from '../../caches.ts'
+import { formatSome } from '../../format.ts'
 import { formatCommand, upstart } from '../../remedy.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import type { Reason } from '../../schedule/verdict.ts'
@@ -16,7 +17,7 @@ import { listStops } from '../../upgrade/application/skipping.ts'
 import { listApplications } from '../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manifest.ts'
-import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
+import { missingFunctions, missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
 import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
@@ -295,15 +296,25 @@ function refusedPermission(target: LineageVersion, allowed: readonly string[] | 
   return `version ${target.version} needs ${what}, which this peer does not allow; run "${formatCommand(grant)}", or restart the peer with ${flags}`
 }
 
-/** Returns what the operator of this host has to provide before it can run a version (SPEC H9, H11, Y70). */
+function describeMissingFunctions(
+  { version, upgrade }: LineageVersion,
+  provided: PeerContext['provided']
+): string | undefined {
+  const missing = missingFunctions(upgrade.needs, provided)
+  if (missing.length === 0) return undefined
+  const what = `${missing.length === 1 ? 'the function' : 'the functions'} ${formatSome(missing)}`
+  return `version ${version} needs ${what}, which this peer's program has not provided; update the program, or exclude the peer with "hosts" if it is a daemon`
+}
+
+/** Returns what the operator of this host has to provide before it can run a version (SPEC H9, H11, V22, Y70). */
 export function findUnmetNeed(
   target: LineageVersion,
-  { allowed, lacks, sandboxFault }: Pick<PeerContext, 'allowed' | 'lacks' | 'sandboxFault'>
+  { allowed, lacks, provided, sandboxFault }: Pick<PeerContext, 'allowed' | 'lacks' | 'provided' | 'sandboxFault'>
 ): Reason | undefined {
   if (sandboxFault !== undefined) return { kind: 'provision', sentence: sandboxFault }
   const refused = refusedPermission(target, allowed)
   if (refused !== undefined) return { kind: 'allow', sentence: refused }
-  const lack = lacks?.[target.entry.hash]
+  const lack = lacks?.[target.entry.hash] ?? describeMissingFunctions(target, provided)
   return lack === undefined ? undefined : { kind: 'provision', sentence: lack }
 }
 

@@ -470,6 +470,8 @@ export type Event =
   | { type: 'clock'; aheadMs: number }
   /** The operator has changed the permissions of confined code (SPEC H11). */
   | { type: 'allow'; allowed: string[] }
+  /** The program that embeds this peer now provides these functions (V22). */
+  | { type: 'provided'; names: readonly string[] }
   /** What this host lacks for each release, by the hash of its entry, such as a secret. It replaces the earlier list (SPEC Y70). */
   | { type: 'provisions'; lacks: Readonly<Record<string, string>> }
   /** The operator has changed this peer's labels. The driver has checked that its ticket allows them (SPEC J9). */

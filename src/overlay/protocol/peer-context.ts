@@ -74,6 +74,8 @@ export class PeerContext {
   labels: Readonly<Record<string, string>>
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed: readonly string[] | undefined
+  /** The names of the functions that the program around this peer provides (V22). */
+  provided?: readonly string[] | undefined
   /** Why the peer may run no new code (H9). */
   readonly sandboxFault?: string | undefined
   /** What this host lacks for each release, by the hash of its entry (Y70). */
@@ -105,6 +107,7 @@ export class PeerContext {
     this.addresses = init.addresses
     this.labels = init.labels
     this.allowed = init.allowed
+    this.provided = init.provided
     this.sandboxFault = init.sandboxFault
     this.annex = init.annex ?? NO_FIELDS
   }

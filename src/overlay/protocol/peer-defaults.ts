@@ -17,6 +17,8 @@ export interface PeerInit {
   adopt?: readonly string[]
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed?: readonly string[] | undefined
+  /** The names of the functions that the program around this peer provides (V22). @default none */
+  provided?: readonly string[] | undefined
   /** Why the peer may run no code that it does not run already. It is set if code would be unconfined without consent (H9). */
   sandboxFault?: string | undefined
   /** Whether the driver performs `rehearsal` effects. Otherwise no version is rehearsed. */

@@ -288,7 +288,7 @@ class Search {
     // What stops a large value says nothing about how well the method was tested.
     if (response.kind !== 'none' || this.#isLarge) return
     const tally = this.tallyOf(call.method)
-    tally.obstacle = OBSTACLES[response.obstacle]
+    tally.obstacle = response.gap ?? OBSTACLES[response.obstacle]
     if (response.obstacle !== 'waits') return
     if (call.isUnusual !== true) this.#waiting.push(call)
     tally.gap = OBSTACLES.waits

@@ -70,7 +70,14 @@ export type Response =
    * that name too.
    */
   | { readonly kind: 'error'; readonly label: string; readonly text: string; readonly route: string }
-  | { readonly kind: 'none'; readonly obstacle: Obstacle; readonly text: string; readonly mayHaveEffect?: boolean }
+  /** `gap` says why the method is not checked, if that is more exact than the usual sentence of the obstacle. */
+  | {
+      readonly kind: 'none'
+      readonly obstacle: Obstacle
+      readonly text: string
+      readonly mayHaveEffect?: boolean
+      readonly gap?: string
+    }
 
 /** A peer that runs the packed code. If that code fails, the peer's methods return the failure as a response instead of throwing. */
 export interface ChainPeer {

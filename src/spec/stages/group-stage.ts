@@ -109,9 +109,10 @@ class GroupNode implements Member {
     this.#around = around
     this.#group = group
     this.#peer = `member-${group.length + 1}`
-    const { defer, trace } = around
+    const { defer, trace, openStandIn } = around
     this.#node = new MemoryNode([code], {
       defer,
+      openStandIn,
       ...(trace === undefined ? {} : { trace: (text) => trace(`${this.#peer}: ${text}`) }),
       outside: {
         peer: this.#peer,
@@ -183,15 +184,15 @@ class GroupNode implements Member {
     const callee = typeof to === 'object' && 'peer' in to ? this.#group.find((one) => one.#peer === to.peer) : this
     if (callee === undefined || !this.#reaches(callee))
       throw new CallError('Unavailable', `the check has disconnected ${(callee ?? this).#peer} from ${this.#peer}`)
-    return passed(await callee.#process!.run(() => callee.#receive(sent)))
+    return passed(await callee.#process!.run(() => callee.#receive(sent, this.#peer)))
   }
 
-  async #receive({ version: named, method, args, callId, held }: OutwardCall): Promise<Value> {
+  async #receive({ version: named, method, args, callId, held }: OutwardCall, peer: string): Promise<Value> {
     const { from, to } = this.#code
     // Treat a vote for a version older than `from` as a vote for `from`. The past simulation objects of those versions are not
     // part of this upgrade, and they would only forward the votes unchanged.
     const version = named < to ? from : to
     if (version > this.#node.highest) await this.#node.simulate()
-    return await this.#node.answer({ version, method, args, callId, held })
+    return await this.#node.answer({ version, method, args, callId, held, source: { peer, via: 'class' } })
   }
 }

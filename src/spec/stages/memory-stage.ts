@@ -7,7 +7,7 @@
 import type { MethodDeclaration } from '../../upgrade/manifest.ts'
 import type { KeyValueStore, LinkState, SimulationContext, TransformContext, Value } from '../../versions/author-api.ts'
 import { Chain } from '../../versions/chain.ts'
-import type { ChainCall, ChainComponents } from '../../versions/chain-interface.ts'
+import { type ChainCall, type ChainComponents, type OutwardCall, PROVIDED } from '../../versions/chain-interface.ts'
 import type { LinkInit } from '../../versions/link.ts'
 import {
   CHAIN_SPACE,
@@ -24,6 +24,7 @@ import { answerOfOther } from './other-classes.ts'
 import { passed } from './plain-values.ts'
 import { isSameButFor, type RerunConditions } from './rerun.ts'
 import { type CheckedCode, type Hooks, NeedsDirectory, RerunDiffers, type Stage, type Subject } from './stage.ts'
+import { StandIn } from './stand-in.ts'
 import { traced } from './trace.ts'
 
 /** Provides directories for code that keeps files. Each upgrade gets new directories, identified by the number of upgrades so far. */
@@ -63,6 +64,8 @@ export interface MemorySurroundings {
   rerun?: RerunConditions
   /** Stubs for the other classes that the code calls. @default the code calls no other classes */
   others?: OtherClasses | undefined
+  /** Returns the provided functions of a node. It is called when the code first needs one. @default there are none */
+  openStandIn?(): Pick<StandIn, 'answer'>
   /** A simulated clock. @default the code sees the real clock */
   clock?: CodeClock
   /** Whether the clock advances slightly between calls, so that values derived from the time are distinct. */
@@ -120,6 +123,7 @@ export class MemoryNode implements Subject {
   #upgrades = 0
   #futures = 0
   #calls = 0
+  #standIn: Pick<StandIn, 'answer'> | undefined
   /** Whether the code has accessed its directory. This is recorded because the code may have caught the resulting error. */
   #asksForFiles = false
   /** The simulated clock, or undefined if the code sees the real clock. */
@@ -334,15 +338,25 @@ export class MemoryNode implements Subject {
     return fresh
   }
 
+  #callOutward(call: OutwardCall): Promise<Value> {
+    const { others, outside, openStandIn } = this.#around
+    if (call.class === PROVIDED) {
+      this.#standIn ??= openStandIn?.() ?? new StandIn(undefined)
+      return this.#standIn.answer(call)
+    }
+    if (outside?.outward !== undefined) return outside.outward(call)
+    const answer = async () => passed(answerOfOther(others, { ...call, args: passed(call.args) }, this.#hooks))
+    return answer()
+  }
+
   async #start(): Promise<void> {
     this.#clock?.begin()
-    const { defer, others, outside } = this.#around
+    const { defer, outside } = this.#around
     this.#chain = new Chain(
       {
         peer: LONE_PEER,
         group: null,
         store: this.#store,
-        outward: async (call) => passed(answerOfOther(others, { ...call, args: passed(call.args) }, this.#hooks)),
         members: () => [],
         log: () => undefined,
         faulty: () => undefined,
@@ -356,7 +370,8 @@ export class MemoryNode implements Subject {
         checkAnswer: (answer) => void passed(answer),
         newCallId: () => this.#callId(),
         now: () => 0,
-        ...outside
+        ...outside,
+        outward: (call) => this.#callOutward(call)
       },
       this.#links()
     )

@@ -8,8 +8,8 @@ import type { OutwardCall } from '../../versions/chain-interface.ts'
 import type { OtherClasses } from '../model/specification.ts'
 import type { Hooks } from './stage.ts'
 
-/** Thrown when the code calls a method for which the specification has no stub. */
-class MissingStub extends Error {}
+/** Thrown when the code calls a method for which the specification has no stub, or a function that the stand-in lacks. */
+export class MissingStub extends Error {}
 
 /** Whether an error was caused, directly or not, by a call that has no stub. */
 export function lacksStub(error: unknown): boolean {

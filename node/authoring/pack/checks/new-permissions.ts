@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Access, describeCallers } from '../../../../src/upgrade/access-control.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
-import { listNeeds } from '../../../../src/upgrade/permissions.ts'
+import { listNeeds, missingFunctions } from '../../../../src/upgrade/permissions.ts'
 import { withoutFormMethods } from '../../../../src/versions/form-methods.ts'
 
 type Permitted = Pick<ClassUpgrade, 'access' | 'interface' | 'needs'>
@@ -40,7 +40,8 @@ export function newPermissions(before: Permitted, after: Permitted): string[] {
     return further === '' ? [] : [`${further} may now also call ${method}`]
   })
   const known = new Set(listNeeds(before.needs))
-  const needed = listNeeds(after.needs).filter((one) => !known.has(one))
+  const functions = missingFunctions(after.needs, before.needs?.provided).map((name) => `the function ${name}`)
+  const needed = [...listNeeds(after.needs).filter((one) => !known.has(one)), ...functions]
   return needed.length === 0 ? found : [...found, `its code may use ${needed.join(', ')}`]
 }
 

@@ -1,4 +1,5 @@
 /** Finds and reads the modules that the author writes for an upgrade: `upgrade.ts` and the modules that it names (SPEC U9). */
+import { hash } from 'node:crypto'
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { deserialize } from 'node:v8'
@@ -51,6 +52,20 @@ export async function readDefinition(upgrade: string): Promise<UpgradeDefinition
     return typeof encoded === 'string' ? { ...one, examples: deserialize(Buffer.from(encoded, 'base64')) } : one
   })
   return { ...(definition as UpgradeDefinition), classes }
+}
+
+/** @param directory the directory that contains `upgrade.ts` */
+export const locateStandIn = ({ standIn }: UpgradeDefinition, directory: string): string | undefined =>
+  standIn === undefined ? undefined : resolve(directory, standIn)
+
+/** Builds a stand-in for use on this machine. @returns the path of the module, which changes whenever its code does */
+export async function buildStandIn(source: string | undefined, work: string): Promise<string | undefined> {
+  if (source === undefined) return undefined
+  const module = `./${basename(source)}`
+  const built = await buildModules(dirname(source), [module], 'linked')
+  const directory = join(work, `stand-in-${hash('sha256', built.get(bundledPath(module))!).slice(0, 16)}`)
+  await writeModules(directory, built)
+  return join(directory, bundledPath(module))
 }
 
 /** The interface that each class declares, by module name. */

@@ -430,11 +430,13 @@ function handOver({ upgrade: { from, future } }: ChangedClass, { texts }: Parts)
   return name
 }
 
+/** The rollback needs only the provided functions of the version that it restores, because a peer may never get the others. */
 function bothNeeds(one: Needs | undefined, other: Needs | undefined): Needs | null {
   const files = [...new Set([...(one?.files ?? []), ...(other?.files ?? [])])]
   const needs: Needs = {
     ...(one?.network === true || other?.network === true ? { network: true } : {}),
-    ...(files.length === 0 ? {} : { files })
+    ...(files.length === 0 ? {} : { files }),
+    ...(one?.provided === undefined ? {} : { provided: one.provided })
   }
   return Object.keys(needs).length === 0 ? null : needs
 }

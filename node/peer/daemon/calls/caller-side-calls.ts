@@ -12,7 +12,7 @@ import type { Candidate } from '../../../../src/overlay/routing/directory.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import { APPLICATION_ERRORS, mayBePlaced, place } from '../../../../src/versions/placement.ts'
-import { type Call, checkCall } from '../../../base/encoding/call.ts'
+import { type Call, checkCall, viaOf } from '../../../base/encoding/call.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { Calls } from '../../calls/connections.ts'
 import type { CallerSidePlan, Host, PassedDelegateCall } from '../../process-protocol/host.ts'
@@ -183,7 +183,8 @@ export class CallerSideCalls {
     this.#runs.set(number, run)
     try {
       const timeoutMs = leftMs(placeable)
-      const value = await lease.process.call({ run: number, method, args, callId, held, timeoutMs, signal })
+      const source = { peer: this.#init.peer, via: viaOf(call) }
+      const value = await lease.process.call({ run: number, method, args, callId, held, timeoutMs, signal, source })
       if (run.failure !== undefined) throw run.failure
       this.#countRun(run)
       this.#moveToCaller(run)

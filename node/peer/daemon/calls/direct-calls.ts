@@ -7,13 +7,15 @@ import { callLocally, Router } from '../../calls/router.ts'
 import type { Serve } from '../../calls/server.ts'
 import type { DirectCalls } from '../platform.ts'
 import type { Locality } from './locality.ts'
+import { callProvided, type ProvidedCallsInit } from './provided-calls.ts'
 
 export function createDirectCalls(
-  { core, network }: { core: PeerQueries; network: { reachable(peer: string): boolean } },
+  below: ProvidedCallsInit & { core: PeerQueries; network: { reachable(peer: string): boolean } },
   calls: Pick<Calls, 'call' | 'inFlight'>,
   locality: Pick<Locality, 'ownCandidates'>,
   local: Serve
 ): DirectCalls {
+  const { core, network } = below
   const reachable = (peer: string): boolean => network.reachable(peer)
   return {
     createRouter: (hooks) =>
@@ -33,6 +35,7 @@ export function createDirectCalls(
       }),
     send: ({ peer, addresses }, call) =>
       peer === core.id ? callLocally(local, peer, call) : calls.call(peer, addresses, call),
+    callProvided: (object, call) => callProvided(below, object, call),
     listHosts: () => {
       const classes = [...core.log.schema.lineages.values()].flat()
       // Each name is resolved once, at its newest version.

@@ -14,7 +14,7 @@ import { advise, formatRemedy, option, step, upstart } from '../../../../src/rem
 import { isLater, type Ticket } from '../../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../../src/upgrade/access-control.ts'
 import { noSuchMethod } from '../../../../src/versions/link.ts'
-import type { CallSignal, ReceivedCall } from '../../../base/encoding/call.ts'
+import { type CallSignal, type ReceivedCall, viaOf } from '../../../base/encoding/call.ts'
 import type { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { AnsweredCount } from '../../status/report/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
@@ -84,6 +84,7 @@ export class IncomingCalls {
     // Report the use before making the call, because a client depends on the version even if its calls fail.
     if (!call.isFromRehearsal) this.reportCalled(object, call)
     timely.caller = this.#describeCaller(call)
+    timely.source = { peer: from, via: viaOf(call) }
     try {
       const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
       const running = this.#runningVersion(object)

@@ -233,7 +233,7 @@ async function callingPeer(init: LocalListenersInit, types: GatewayTypes): Promi
   const routes = new HttpRoutes(init)
   return {
     id: core.id,
-    call: (request) => router.call(request),
+    call: (request) => router.call(request, { via: 'gateway' }),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
     signaturesOf: (name, version) => types.signaturesOf(name, version),
     runningSignaturesOf: (name, after) => types.runningSignaturesOf(name, after),

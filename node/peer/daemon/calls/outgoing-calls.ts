@@ -1,20 +1,27 @@
 /** Routes the calls that an object's code makes. It counts those to missing methods (SPEC S68), and names the called peer in errors. */
 import { CallError, type CallErrorName } from '../../../../src/errors.ts'
+import { PROVIDED } from '../../../../src/versions/chain-interface.ts'
 import type { Router } from '../../calls/router.ts'
 import type { Outward } from '../../process-protocol/host.ts'
 import type { AttributedCalls } from './attributed-calls.ts'
+import { callProvided, type ProvidedCallsInit } from './provided-calls.ts'
 
 export interface OutgoingCallsInit {
   route: Router['route']
   attributed: Pick<AttributedCalls, 'countMissing'>
   nameOf(peer: string): string
+  provided: ProvidedCallsInit
 }
 
 /** The errors that the called peer words without naming itself. */
 const FROM_CALLEE: ReadonlySet<string> = new Set<CallErrorName>(['ApplicationError', 'Disallowed', 'NoSuchMethod'])
 
-export function outgoingCallsOf(object: string, { route, attributed, nameOf }: OutgoingCallsInit): Outward['call'] {
+export function outgoingCallsOf(
+  object: string,
+  { route, attributed, nameOf, provided }: OutgoingCallsInit
+): Outward['call'] {
   return ({ to, shippedBy, ...call }) => {
+    if (call.class === PROVIDED) return callProvided(provided, object, { ...call, shippedBy })
     let callee: string | undefined
     const onAttempt = (peer: string): void => {
       callee = peer

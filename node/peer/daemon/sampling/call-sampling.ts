@@ -21,7 +21,7 @@ export function sampleCall(
   if (call.isFromRehearsal) return
   const begun = performance.now()
   const hasTurn = sample.takeTurn(begun)
-  const { version, method, args, callId } = call
+  const { version, method, args, callId, source } = call
   const known = (hasTurn || sample.collectsWrites) && args.bytes.length <= MAX_REQUEST_BYTES ? describe() : undefined
   const kind = known?.upgrade.interface.methods[method]?.kind
   if (known === undefined || kind === undefined) return
@@ -35,7 +35,7 @@ export function sampleCall(
   const bytes = asked === undefined ? new Uint8Array(args.bytes) : undefined
   const onResult = (value: Encoded): void => {
     if (asked === undefined)
-      return add({ ...called, method, args: bytes!, callId, fingerprint: fingerprintOf(value.bytes) })
+      return add({ ...called, method, args: bytes!, callId, source, fingerprint: fingerprintOf(value.bytes) })
     const { status, headers, length = 0 } = Object(value.value)
     const isOrdinary = isHeaders(headers) && !isEndless(headers) && length <= MAX_RESPONSE_BYTES
     if (typeof status === 'number' && isOrdinary) add(toRequest(called, asked, status))

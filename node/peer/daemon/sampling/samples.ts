@@ -1,5 +1,7 @@
 /** The requests and calls that a rehearsal replays. Both kinds are plain data, so they can be passed to another process. */
+
 import { withoutId } from '../../../../src/overlay/protocol/route-window.ts'
+import type { CallSource } from '../../../../src/versions/author-api.ts'
 import { operationOf } from '../../../base/http/operations.ts'
 import type { RecordedRequest } from '../../../base/http/recorded-request.ts'
 
@@ -10,6 +12,7 @@ export interface SampledCall {
   /** The encoded list of arguments. */
   args: Uint8Array
   callId?: string
+  source?: CallSource | undefined
   /** The fingerprint of the result that the client got. */
   fingerprint?: number
 }

@@ -127,7 +127,7 @@ function adviseProviding(
   const file = findSecretsFile(status, version)
   const hosts = peers.map((peer) => peerArgument(status, peer))
   const providing = file !== undefined && reason.includes(file) ? adviseSending(status, version, hosts, null) : byHand
-  return [...providing, replaceVersion(status, version, 'if its service file is wrong')]
+  return [...providing, replaceVersion(status, version, 'if it should not need that')]
 }
 
 const listUnfinished = (status: Known): { object: string; version: number }[] =>

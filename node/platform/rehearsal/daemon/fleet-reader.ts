@@ -5,6 +5,7 @@ import { CallError } from '../../../../src/errors.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import type { Candidate } from '../../../../src/overlay/routing/directory.ts'
 import type { GroupMember } from '../../../../src/versions/author-api.ts'
+import { PROVIDED } from '../../../../src/versions/chain-interface.ts'
 import type { Call } from '../../../base/encoding/call.ts'
 import { Encoded } from '../../../base/encoding/encoded-value.ts'
 import type { Router } from '../../../peer/calls/router.ts'
@@ -37,6 +38,8 @@ export interface FleetReaderInit {
   calls: DirectCalls
   /** The rehearsed object. */
   object: string
+  /** The running version and the rehearsed one. */
+  versions: { old: number; next: number }
   signal: AbortSignal
 }
 
@@ -77,19 +80,28 @@ export class FleetReader implements FleetAccess {
     return reply
   }
 
-  async #route({ to, args, timeoutMs, ...named }: FleetRequest): Promise<FleetReply> {
+  async #route({ to, args, timeoutMs, shippedBy, ...named }: FleetRequest): Promise<FleetReply> {
     if (this.#bytes >= MAX_BYTES) return withheld('budget')
     const { object: by, signal } = this.#init
     if (signal.aborted) return withheld('refused')
     const rights = { by, observersOnly: true, isFromRehearsal: true, callId: randomUUID() }
     try {
       const call = { ...named, ...rights, args: Encoded.from(args), timeoutMs: Math.min(timeoutMs, SLOW_MS) }
-      const { bytes } = await this.#router.route(call, to)
+      const isProvided = call.class === PROVIDED
+      const { bytes } = await (isProvided ? this.#callProvided(call, shippedBy) : this.#router.route(call, to))
       this.#bytes += bytes.length
       return { kind: 'result', bytes }
     } catch (error) {
       return error instanceof Settled ? error.reply : withheld('refused')
     }
+  }
+
+  /** The rollback is not in the upgrade log yet. It needs the functions of the version that it restores. */
+  async #callProvided(call: Call, shippedBy = call.version): Promise<Encoded> {
+    const { calls, object, versions } = this.#init
+    const logged = (version: number): number => (version > versions.next ? versions.old : version)
+    const sent = { ...call, version: logged(call.version), shippedBy: logged(shippedBy) }
+    return await this.#settle(`${PROVIDED} ${call.method}`, call, () => calls.callProvided(object, sent))
   }
 
   #isOwn(peer: string, object: string | undefined): boolean {
@@ -110,20 +122,26 @@ export class FleetReader implements FleetAccess {
 
   async #attempt(candidate: Candidate, call: Call): Promise<Encoded> {
     const { object, upgrade } = this.#init.core.resolve(call.class, call.version)!
-    if (this.#isOwn(candidate.peer, object)) throw new Settled({ kind: 'own' })
+    if (this.#isOwn(candidate.peer, object)) throw new Settled({ kind: 'own', peer: candidate.peer })
     const kind = upgrade.interface.methods[call.method]?.kind
     if (kind !== 'observer') throw new Settled(withheld(kind === 'mutator' ? 'mutator' : 'refused'))
     const [lowest, highest] = candidate.serves
     if (call.version < lowest || call.version > highest) throw new Settled(withheld('unserved'))
     const key = `${candidate.peer} ${call.class} ${call.method}`
+    return await this.#settle(key, call, () => this.#init.calls.send(candidate, call))
+  }
+
+  /** Makes one attempt, and turns its failure into a reply. @param key identifies the called method */
+  async #settle(key: string, call: Call, send: () => Promise<Encoded>): Promise<Encoded> {
     if ((this.#timeouts.get(key) ?? 0) >= MAX_TIMEOUTS) throw new Settled(withheld('slow'))
     this.#bytes += call.args.bytes.length
     const begun = performance.now()
     try {
-      return await this.#init.calls.send(candidate, call)
+      return await send()
     } catch (error) {
       if (error instanceof CallError && error.name === 'ApplicationError')
         throw new Settled({ kind: 'thrown', message: error.message })
+      if ((error as Error).name === 'NotCommitted') throw new Settled(withheld('mutator'))
       const isSlow = (error as Error).name === 'DeadlineExceeded' || performance.now() - begun > SLOW_MS / 2
       if (isSlow) this.#timeouts.set(key, (this.#timeouts.get(key) ?? 0) + 1)
       throw new Settled(withheld(isSlow ? 'slow' : 'refused'))

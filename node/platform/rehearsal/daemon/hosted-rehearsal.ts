@@ -76,7 +76,9 @@ export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder
       obstacle: null
     })
   const serving = await describeServing(peer, object, running, subject.isRelease === true)
-  const openFleet = (signal: AbortSignal): FleetReader => new FleetReader({ core, calls: peer.calls, object, signal })
+  const versions = { old: current.version, next: entry.version }
+  const openFleet = (signal: AbortSignal): FleetReader =>
+    new FleetReader({ core, calls: peer.calls, object, versions, signal })
   const rehearsed = await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts, openFleet })
   objects.onRehearsed(object, {
     entry: entry.hash,

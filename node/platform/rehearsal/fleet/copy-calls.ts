@@ -111,7 +111,7 @@ export class CopyCalls {
   async #send(call: OutwardCall, request: RequestCalls): Promise<Encoded | Withheld> {
     const reply = await this.#inTurn(() => this.#read(call, request))
     if (reply.kind === 'withheld') return reply.why
-    if (reply.kind === 'own') return await this.#callCopy(call)
+    if (reply.kind === 'own') return await this.#callCopy(call, reply.peer)
     request.reads.add(crc32(call.args.bytes, crc32(JSON.stringify([call.class, call.method, call.to]))))
     if (reply.kind === 'thrown') throw new CallError('ApplicationError', reply.message)
     return Encoded.from(reply.bytes)
@@ -134,26 +134,29 @@ export class CopyCalls {
     if (request.withheld !== undefined && request !== this.#start) return { kind: 'withheld', why: request.withheld }
     const left = this.#left
     if (left.calls <= 0 || left.bytes <= 0) return { kind: 'withheld', why: 'budget' }
-    const { class: className, version, method, to, held, timeoutMs, args } = call
+    const { class: className, version, method, to, held, timeoutMs, args, shippedBy } = call
     left.calls -= 1
     left.bytes -= args.bytes.length
-    const reply = await this.#fleet.read({ class: className, version, method, to, held, timeoutMs, args: args.bytes })
+    const reply = await this.#fleet.read({
+      class: className,
+      version,
+      method,
+      to,
+      held,
+      timeoutMs,
+      shippedBy,
+      args: args.bytes
+    })
     if (reply.kind === 'result') left.bytes -= reply.bytes.length
     return reply
   }
 
-  async #callCopy({
-    version,
-    method,
-    args,
-    callId,
-    held,
-    timeoutMs,
-    position
-  }: OutwardCall): Promise<Encoded | Withheld> {
+  async #callCopy(call: OutwardCall, peer: string): Promise<Encoded | Withheld> {
     if (this.#process === undefined) return 'refused'
+    const { version, method, args, callId, held, timeoutMs, position } = call
+    const source = { peer, via: 'class' } as const
     try {
-      return await this.#process.call({ version, method, args, callId, held, timeoutMs, position })
+      return await this.#process.call({ version, method, args, callId, held, timeoutMs, position, source })
     } catch (error) {
       if ((error as Error).name === 'ApplicationError') throw error
       return 'refused'

@@ -6,13 +6,18 @@ import type { Why } from '../coverage.ts'
 
 export interface FleetRequest extends Pick<Call, 'class' | 'version' | 'method' | 'held' | 'timeoutMs'> {
   to: Target
+  /** The version that has shipped the calling code. */
+  shippedBy?: number | undefined
   /** The encoded list of arguments. */
   args: Uint8Array
 }
 
 /** Why a call got no reply that says anything about the calling version. */
 export const WITHHELD = {
-  mutator: { cause: 'scope', reason: 'the code calls a mutator of another object, which a rehearsal never does' },
+  mutator: {
+    cause: 'scope',
+    reason: 'the code calls a mutator of another object or of its program, which a rehearsal never does'
+  },
   unserved: {
     cause: 'scope',
     reason: 'the code calls a version that its peers do not serve yet, which only the check tests'
@@ -29,7 +34,7 @@ export type FleetReply =
   /** The called method has thrown. The message may contain users' data. */
   | { kind: 'thrown'; message: string }
   /** The call is addressed to the rehearsed object on this peer, so the copy has to serve it. */
-  | { kind: 'own' }
+  | { kind: 'own'; peer: string }
   | { kind: 'withheld'; why: Withheld }
 
 export interface FleetAccess {

@@ -168,10 +168,19 @@ export class Player {
 
   async #call(
     process: Target['process'],
-    { version, method, args, callId = `rehearsal-${this.#calls++}` }: SampledCall,
+    { version, method, args, source, callId = `rehearsal-${this.#calls++}` }: SampledCall,
     more: Pick<HostCall, 'position' | 'signal'> = {}
   ): Promise<Observation> {
-    const call = { ...more, version, method, args: Encoded.from(args), callId, held: false, timeoutMs: TIMEOUT_MS }
+    const call = {
+      ...more,
+      version,
+      method,
+      args: Encoded.from(args),
+      callId,
+      source,
+      held: false,
+      timeoutMs: TIMEOUT_MS
+    }
     let result: Encoded
     try {
       result = await process.call(call)

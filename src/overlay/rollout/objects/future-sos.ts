@@ -3,10 +3,12 @@
  * because each SO calls the version below it. After repeated crashes they are *withheld*: the object starts without them, until
  * an operator's retry discards their state.
  */
+
 import { evaluate } from '../../../schedule/conditions.ts'
 import type { Condition } from '../../../schedule/schedule.ts'
 import { earlier, type Progress, type Verdict, wait } from '../../../schedule/verdict.ts'
 import { SmallMap, SmallSet } from '../../../small-map.ts'
+import { missingFunctions } from '../../../upgrade/permissions.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { AlarmName } from '../../protocol/alarms.ts'
@@ -211,6 +213,8 @@ export class FutureSimulationObjects {
       const one = schema.next(state.object, below)
       if (one === undefined || one.upgrade.future === null) return
       if (state.withheld.includes(one.version) || this.#unsimulable.has(one.version)) return
+      // The peer would attract the callers of a version that it cannot serve.
+      if (missingFunctions(one.upgrade.needs, host.context.provided).length > 0) return
       yield one
       below = one.version
     }

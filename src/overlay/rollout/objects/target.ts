@@ -62,7 +62,9 @@ interface ScheduleContext extends Knowledge {
   readonly releases: KnownReleases
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  readonly context: Readonly<Pick<PeerContext, 'allowed' | 'lacks'>> & { readonly takenOff: ReadonlySet<string> }
+  readonly context: Readonly<Pick<PeerContext, 'allowed' | 'lacks' | 'provided'>> & {
+    readonly takenOff: ReadonlySet<string>
+  }
   readonly pieces: { isReady(bundle: string): boolean; soughtSince(bundle: string): number | undefined }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number

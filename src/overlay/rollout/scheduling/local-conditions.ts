@@ -5,7 +5,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { LoadThresholds } from './load-thresholds.ts'
 import { type Lock, UpgradeLocks } from './upgrade-locks.ts'
 
-type LocalEvent = EventOf<'allow' | 'provisions' | 'lock' | 'unlock' | 'load' | 'clock'>
+type LocalEvent = EventOf<'allow' | 'provided' | 'provisions' | 'lock' | 'unlock' | 'load' | 'clock'>
 
 export class LocalConditions {
   readonly #clock: ClockSkew
@@ -39,6 +39,10 @@ export class LocalConditions {
     if (event.type === 'allow') {
       // Code that is not confined needs no permission.
       if (this.#context.allowed !== undefined) this.#context.allowed = event.allowed
+      return
+    }
+    if (event.type === 'provided') {
+      this.#context.provided = event.names
       return
     }
     if (event.type === 'provisions') {

@@ -26,7 +26,7 @@ describe('a reload that fails', function () {
       interface: declared,
       intercepts: []
     }
-    return { name: 'Till', version: 1, links: [link], required: 1, signatures: new Map() }
+    return { name: 'Till', version: 1, links: [link], required: 1, signatures: new Map(), needs: new Map() }
   }
   const call = async () => {
     const request = { version: 1, method: 'name', args: Encoded.of([]), callId: 'id', held: false, timeoutMs: 30_000 }

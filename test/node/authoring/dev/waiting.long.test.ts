@@ -39,7 +39,8 @@ describe('V20 waiting in upstart dev', function () {
       version: 1,
       links: [{ ...link, role: 'current' }],
       required: 1,
-      signatures: new Map()
+      signatures: new Map(),
+      needs: new Map()
     }
     const outward = { call: () => assert.fail(), members: () => [], log: () => undefined }
     const places = { data: join(directory, 'data'), work: join(directory, 'work') }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import { AttributedCalls } from '../../../../node/peer/daemon/calls/attributed-calls.ts'
 import { CallMetrics } from '../../../../node/peer/daemon/calls/call-metrics.ts'
+import { FunctionRegistry } from '../../../../node/peer/daemon/calls/function-registry.ts'
 import { outgoingCallsOf } from '../../../../node/peer/daemon/calls/outgoing-calls.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { EventOf } from '../../../../src/overlay/protocol/events.ts'
@@ -71,6 +72,11 @@ describe('S68: the daemon attributes calls to versions', () => {
     const send = outgoingCallsOf('Gate', {
       attributed,
       nameOf: (peer) => `host ${peer}`,
+      provided: {
+        core: { schemaFor: () => assert.fail() },
+        changes: { until: () => assert.fail() },
+        functions: new FunctionRegistry()
+      },
       route: async (_call, _to, onAttempt) => {
         onAttempt!('b')
         throw errors.shift()

@@ -36,12 +36,19 @@ function setUp(error?: CallError) {
           )
       }),
     listHosts: () => new Map(),
+    callProvided: () => assert.fail(),
     send: (_, call) => {
       sent.push(call)
       return error === undefined ? Promise.resolve(Encoded.of(null)) : Promise.reject(error)
     }
   }
-  const reader = new FleetReader({ core, calls, object: 'Shard', signal: new AbortController().signal })
+  const reader = new FleetReader({
+    core,
+    calls,
+    object: 'Shard',
+    versions: { old: 1, next: 2 },
+    signal: new AbortController().signal
+  })
   const read = async (peer: string, method: string, version = 1): Promise<string> => {
     const { bytes: args } = Encoded.of([])
     const reply = await reader.read({

@@ -12,7 +12,7 @@ describe('Q48: a copy that reads from the fleet', function () {
   it('sees the roster, and serves the calls to its own object', async () => {
     const report = await rehearse({
       code: ({ method, key, ask, outward }) => (method === 'get' ? ask('own', key) : outward.members()[0]!.peer),
-      fleet: () => ({ kind: 'own' })
+      fleet: () => ({ kind: 'own', peer: 'self' })
     })
     assert.deepEqual(report.coverage.equal, [{ kind: 'route', name: 'get' }])
   })
