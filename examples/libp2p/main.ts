@@ -1,55 +1,42 @@
-/** Runs the mail service on two libp2p nodes, and reads one mail at two incompatible versions. */
+/** Starts two chat nodes and a stranger that has no peer, and upgrades the nodes while they run. */
 
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
-import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
-import { identify } from '@libp2p/identify'
-import { tcp } from '@libp2p/tcp'
+import { setTimeout as delay } from 'node:timers/promises'
 import { createLibp2p } from 'libp2p'
-import { upstart } from 'upstart-peer/libp2p'
-import type Mailbox from '../mail/v1/mailbox.ts'
-import type Relay from '../mail/v1/relay.ts'
-import type NewMailbox from '../mail/v2/mailbox.ts'
+import { NETWORK, readMessage, startNode } from './chat-node.ts'
+import type Chat from './v2/chat.ts'
 
-/** A peer keeps its identity for as long as it keeps its data. */
-async function loadKey(file: string) {
-  if (!existsSync(file)) writeFileSync(file, privateKeyToProtobuf(await generateKeyPair('Ed25519')), { mode: 0o600 })
-  return privateKeyFromProtobuf(readFileSync(file))
+const ann = await startNode('ann')
+const bob = await startNode('bob')
+const stranger = await createLibp2p(NETWORK)
+
+async function inject(version: number): Promise<void> {
+  await ann.services.upstart.inject(`v${version}.upgrade`)
+  const protocol = `/chat/${version}.0.0`
+  const deadline = Date.now() + 300_000
+  while (![ann, bob].every((node) => node.getProtocols().includes(protocol))) {
+    if (Date.now() > deadline) throw new Error(`the nodes do not serve ${protocol}`)
+    await delay(100)
+  }
 }
 
-async function startNode(role: string) {
-  const node = await createLibp2p({
-    privateKey: await loadKey(`${role}.key`),
-    addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
-    transports: [tcp()],
-    connectionEncrypters: [noise()],
-    streamMuxers: [yamux()],
-    services: {
-      identify: identify(),
-      upstart: upstart({ data: `${role}-data`, root: 'root.json', name: role, labels: { role }, sandbox: 'auto' })
-    }
-  })
-  node.services.upstart.addEventListener('stopped', ({ detail }) => console.error(`the ${role} has stopped`, detail))
-  return node
+async function send(protocol: string, message: string): Promise<void> {
+  const stream = await stranger.dialProtocol(bob.getMultiaddrs(), protocol)
+  stream.send(Buffer.from(message))
+  const [reply] = await Promise.all([readMessage(stream), stream.close()])
+  console.log(`${protocol} "${message}": ${Buffer.from(reply)}`)
 }
 
-const relay = await startNode('relay')
-const store = await startNode('store')
 try {
   // The peers join each other over any connection. Bootstrap lists, mDNS and DHTs work too.
-  await relay.dial(store.getMultiaddrs())
-  const fleet = relay.services.upstart
-  await fleet.inject('v1.upgrade')
-
-  const mail = { id: '1', to: 'ann@store', text: 'Hello' }
-  await fleet.object<typeof Relay>('Relay', 1, { timeoutMs: 60_000 }).send(mail)
-  const target = { to: { peer: store.peerId.toString() }, timeoutMs: 60_000 }
-  console.log('version 1:', await fleet.object<typeof Mailbox>('Mailbox', 1, target).receive(mail.to, 0))
-
-  // An adapter serves version 2 at once, long before the schedule has upgraded both nodes.
-  await fleet.inject('v2.upgrade')
-  console.log('version 2:', await fleet.object<typeof NewMailbox>('Mailbox', 2, target).receive(mail.to, 0))
+  await ann.dial(bob.getMultiaddrs())
+  await inject(1)
+  await send('/chat/1.0.0', 'Hello')
+  await inject(2)
+  await send('/chat/1.0.0', 'Still here')
+  await send('/chat/2.0.0', '#cats Meow')
+  await send('/chat/2.0.0', 'No room')
+  for (const { from, room, text } of await bob.services.upstart.object<typeof Chat>('Chat', 2).list())
+    console.log(`${stranger.peerId.equals(from) ? 'the stranger' : from} in ${room}: ${text}`)
 } finally {
-  await Promise.all([relay.stop(), store.stop()])
+  await Promise.all([ann.stop(), bob.stop(), stranger.stop()])
 }

@@ -3,6 +3,16 @@ import assert from 'node:assert/strict'
 import { blocksOf, readPage } from './pages.ts'
 
 const QUOTED = {
+  'docs/guides/libp2p.md': [
+    'functions.ts',
+    'chat-node.ts',
+    'v1/chat.ts',
+    'v1/upgrade.ts',
+    'stand-in.ts',
+    'chat-node.ts',
+    'v2/chat.ts',
+    'v2/upgrade.ts'
+  ].map((file) => `libp2p/${file}`),
   'docs/guides/two-services.md': ['mail/v1/upgrade.ts', 'mail/v1/mailbox.ts', 'mail/v2/relay.ts'],
   'docs/tasks/replication.md': ['seats/v1/seats.ts', 'seats/v2/seats.ts', 'seats/v2/upgrade.ts'],
   'docs/tasks/migrations.md': [

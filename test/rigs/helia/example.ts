@@ -6,10 +6,15 @@ import { mkdtempSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { manifestOf, ROOT } from '../../scripts/package-sources.ts'
-import { PROJECT, packMail } from './project.ts'
+import { PROJECT, packExample } from './project.ts'
 
-const OUTPUT = `version 1: { id: '1', to: 'ann@store', text: 'Hello' }
-version 2: { id: '1', to: 'ann@store', body: 'Hello' }
+const OUTPUT = `/chat/1.0.0 "Hello": stored
+/chat/1.0.0 "Still here": stored
+/chat/2.0.0 "#cats Meow": stored
+/chat/2.0.0 "No room": malformed
+the stranger in lobby: Hello
+the stranger in lobby: Still here
+the stranger in cats: Meow
 `
 const TSC = [
   ...['--ignoreConfig', '--strict', '--noEmit', '--target', 'es2024', '--module', 'nodenext', '--types', 'node'],
@@ -49,7 +54,7 @@ export async function checkExample(): Promise<string> {
   assert.deepEqual(listTypeErrors('libp2p/main.ts', 'helia-node.ts'), [])
 
   const directory = mkdtempSync(join(PROJECT, 'example-'))
-  await packMail(directory, '../mail', false)
+  await packExample(directory, '../libp2p', false)
   const example = spawn(process.execPath, ['../libp2p/main.ts'], {
     cwd: directory,
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -21,10 +21,10 @@ export async function run(program: string, args: readonly string[], cwd: string)
 export const upstart = (directory: string, line: string): Promise<string> =>
   run(join(PROJECT, 'node_modules/.bin/upstart'), line.split(' '), directory)
 
-/** Writes the key `me`, `root.json`, and the upgrades `v1.upgrade` and `v2.upgrade` of the mail service. */
-export async function packMail(directory: string, mail: string, isPrivate: boolean): Promise<void> {
+/** Writes the key `me`, `root.json`, and the upgrades `v1.upgrade` and `v2.upgrade` of an example. */
+export async function packExample(directory: string, example: string, isPrivate: boolean): Promise<void> {
   await upstart(directory, 'keygen me')
   await upstart(directory, `root new ${isPrivate ? '' : '--open '}--root me.pub --sign me`)
-  await upstart(directory, `pack ${mail}/v1 --root root.json --sign me -o v1.upgrade`)
-  await upstart(directory, `pack ${mail}/v2 --root root.json --sign me --parent v1.upgrade --no-check -o v2.upgrade`)
+  await upstart(directory, `pack ${example}/v1 --root root.json --sign me -o v1.upgrade`)
+  await upstart(directory, `pack ${example}/v2 --root root.json --sign me --parent v1.upgrade --no-check -o v2.upgrade`)
 }

@@ -10,7 +10,7 @@ import { Daemons } from '../../harness/daemons.ts'
 import { until } from '../../harness/fleet.ts'
 import { Worker } from '../../harness/worker.ts'
 import type { HeliaNode } from './project/node-api.ts'
-import { PROJECT, packMail, run, upstart } from './project.ts'
+import { PROJECT, packExample, run, upstart } from './project.ts'
 import { type Remote, Traffic } from './traffic.ts'
 
 const DAEMON = join(PROJECT, 'node_modules/upstart-peer/node/bin/upstart-peer.js')
@@ -26,7 +26,7 @@ async function createFleet(isPrivate: boolean): Promise<string> {
   const file = join(directory, 'mail/v2/upgrade.ts')
   const source = readFileSync(file, 'utf8').replace('{ defineUpgrade }', '{ canary, defineUpgrade }')
   writeFileSync(file, source.replaceAll(".ts' }", `.ts', ${SHORT_CANARY} }`))
-  await packMail(directory, 'mail', isPrivate)
+  await packExample(directory, 'mail', isPrivate)
   return directory
 }
 
