@@ -3,7 +3,7 @@
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatDuration, formatElapsed } from '../../../src/schedule/duration.ts'
 import { describePauseEnd, describePauseScope } from '../../../src/statements/describe.ts'
 import { wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { NO_NAMES, signersText } from '../../peer/keys/key-names.ts'
@@ -90,7 +90,7 @@ function headLines(status: Status): string[] {
   // Alarms remain until the process exits, so their age is shown.
   for (const alike of [...Map.groupBy(alarms, ({ name, text }) => `${name} ${text}`).values()].slice(-5)) {
     const { name, text, at } = alike.at(-1)!
-    const ago = `${formatDuration(Math.max(0, Date.parse(status.at) - Date.parse(at)))} ago`
+    const ago = `${formatElapsed(Math.max(0, Date.parse(status.at) - Date.parse(at)))} ago`
     lines.push(`alarm ${name}, ${alike.length === 1 ? ago : `${alike.length} times, last ${ago}`}: ${text}`)
   }
   return lines
@@ -191,7 +191,7 @@ function backupLines({ peers, at }: Status): string[] {
     .toSorted((a, b) => (a.lastBackupAt ?? '').localeCompare(b.lastBackupAt ?? ''))
     .map((one) => {
       const ageMs = one.lastBackupAt == null ? undefined : Math.max(0, Date.parse(at) - Date.parse(one.lastBackupAt))
-      return `${nameOf(one)} ${ageMs === undefined ? 'none known' : `${formatDuration(ageMs)} ago`}`
+      return `${nameOf(one)} ${ageMs === undefined ? 'none known' : `${formatElapsed(ageMs)} ago`}`
     })
   return [`last good backup: ${formatSome(ages, MAX_NAMES)}`]
 }

@@ -162,7 +162,7 @@ describe('status and explain', () => {
   it('shows the age of an alarm, because alarms remain until the process exits', async () => {
     const at = new Date(Date.parse(fleet.status.at) - 150 * 60_000).toISOString()
     fleet.status.alarms = [{ at, name: 'Fork', text: 'two upgrades of version 2' }]
-    assert.match(verboseText(fleet.status), /^alarm Fork, 3h ago: two upgrades of version 2$/m)
+    assert.match(verboseText(fleet.status), /^alarm Fork, 2h ago: two upgrades of version 2$/m)
     fleet.status.alarms.push({ ...fleet.status.alarms[0]!, at: fleet.status.at })
     assert.match(verboseText(fleet.status), /^alarm Fork, 2 times, last 0ms ago: two upgrades of version 2$/m)
   })
