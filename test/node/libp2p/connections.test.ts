@@ -54,12 +54,10 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
 
   it('N40: the peer closes the connections that it has opened, unless the owner uses them', async () => {
     const a = await nodes.start('a')
-    const [dialled, chatting, tagged, unused] = [
-      await nodes.stranger(),
-      await nodes.stranger(),
-      await nodes.stranger(),
-      await nodes.stranger()
-    ]
+    const dialled = await nodes.stranger()
+    const chatting = await nodes.stranger()
+    const tagged = await nodes.stranger()
+    const unused = await nodes.stranger()
     const isConnected = (other: Libp2p): boolean => a.getConnections(other.peerId).length > 0
     await a.dial(dialled.getMultiaddrs())
     await a.peerStore.merge(tagged.peerId, { tags: { chat: { value: 1 } } })

@@ -66,7 +66,7 @@ export class OwnConnections {
   async #mayBeTagged({ remotePeer }: Connection): Promise<boolean> {
     try {
       const { tags } = await this.#node.peerStore.get(remotePeer)
-      return tags.keys().some((tag) => !tag.startsWith(TAG_PREFIX))
+      return [...tags.keys()].some((tag) => !tag.startsWith(TAG_PREFIX))
     } catch (error) {
       return (error as Error).name !== 'NotFoundError'
     }
