@@ -10,12 +10,13 @@ import type { HostWaitOptions } from './wait-options.ts'
 
 /** The properties of a link that its context needs. */
 interface ContextOwner {
+  readonly interface: { methods: object }
   readonly version: number
   readonly title: string
   readonly space: KeyValueStore
   readonly draining: AbortSignal
   /** The link's delegate, or null for the current object. */
-  readonly delegate: object | null
+  readonly delegate: Pick<ContextOwner, 'interface'> | null
 }
 
 /** The operations that the chain provides to a link's context. */
@@ -55,7 +56,7 @@ export function contextOf<Link extends ContextOwner>(
       return link.draining
     },
     waitFor: (check: () => unknown, options: HostWaitOptions) => ports.wait(link, check, options),
-    self: calledObject((method, args) => ports.callSelf(link, method, args)),
+    self: calledObject((method, args) => ports.callSelf(link, method, args), declaredBy(link)),
     members: () => ports.members(),
     hosts: (className: string) => ports.hosts(link, className),
     call: (className: string, method: string, args: Value[], target: CallTarget = {}) =>
@@ -68,9 +69,14 @@ export function contextOf<Link extends ContextOwner>(
   }
   if (link.delegate === null) return context as unknown as SimulationContext<Methods>
   return Object.assign(context, {
-    delegate: calledObject((method, args) => ports.callDelegate(link, method, args))
+    delegate: calledObject((method, args) => ports.callDelegate(link, method, args), declaredBy(link.delegate))
   }) as unknown as SimulationContext<Methods>
 }
+
+const declaredBy =
+  (link: Pick<ContextOwner, 'interface'>) =>
+  (method: string): boolean =>
+    Object.hasOwn(link.interface.methods, method)
 
 /**
  * Wraps the link's part of the store so that only the link's own mutators, `start`, `initial` and `stop` can write to it. Any

@@ -259,10 +259,13 @@ export class ChainCode {
       if (this.renumbered !== 0) context.version += this.renumbered
       const { self } = context
       if (this.onOwnCall !== undefined)
-        context.self = calledObject((method, args) => {
-          this.onOwnCall?.(method, args)
-          return self[method](...args)
-        })
+        context.self = calledObject(
+          (method, args) => {
+            this.onOwnCall?.(method, args)
+            return self[method](...args)
+          },
+          (method) => methods.includes(method)
+        )
       return recorded(new Class(context), new Map(methods.map((one) => [one, `${nameOf(one)}.${one}`])), this.route)
     }
     return { interface: declared, construct, sameAs: versionsLike(this.#exports.get(path)) }
