@@ -21,6 +21,7 @@ import { loadPeerKey, type PeerKey, useBorrowedKey } from '../keys/peer-key.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import type { Network } from '../network/network.ts'
 import type { Host } from '../process-protocol/host.ts'
+import { listNodeLibraries } from '../processes/node-libraries.ts'
 import { ProcessHost } from '../processes/process-host.ts'
 import { programDirectories, resolveSandbox, type Sandbox } from '../processes/sandbox.ts'
 import { HostVolumes } from '../processes/volumes/host-volumes.ts'
@@ -230,7 +231,8 @@ function openVolumes(options: PeerOptions): HostVolumes {
   const listOwnPaths = (): string[] => {
     // An operator may have moved these to another disk, and left symlinks.
     const movable = ['objects', 'bundles', 'host'].map((name) => join(data, name))
-    const paths = [...listConfiguredPaths(options, source?.file), ...movable, process.execPath, ...programDirectories()]
+    const program = [process.execPath, ...listNodeLibraries(), ...programDirectories()]
+    const paths = [...listConfiguredPaths(options, source?.file), ...movable, ...program]
     return paths.flatMap((path) => unlessCode(() => [realpathSync(path)], [], 'ENOENT', 'EACCES'))
   }
   const volumes = new HostVolumes({ mounts: new MountMemory(data), listOwnPaths })
