@@ -19,6 +19,7 @@ import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
 import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
+import { type Address, toAddressString, type WithPeerId } from './base/encoding/libp2p-values.ts'
 import { readBounded } from './base/files/bounded-file.ts'
 import type { UpgradeFile } from './peer/bundles/upgrade-file.ts'
 import { type Calls, createCalls } from './peer/calls/connections.ts'
@@ -47,7 +48,7 @@ export interface ClientInit {
   /** The contents or the path of the fleet's root.json. */
   root: Uint8Array | string
   /** The addresses of one or more peers, each ending in /p2p/⟨peer⟩. */
-  peers: readonly string[]
+  peers: readonly Address[]
   /** The credentials for a private fleet (SPEC A7). */
   credentials?: Credentials | undefined
 }
@@ -64,13 +65,13 @@ export type UpgradeParts = Pick<UpgradeFile, 'envelope' | 'piece'>
 
 export interface Client {
   /** Calls a method of the class and version that this program was written for. Rejects with CallError. */
-  call(request: CallRequest): Promise<Value>
+  call(request: WithPeerId<CallRequest>): Promise<Value>
   /**
    * Returns a typed proxy whose methods use `call`. Pass the class as the type argument, such as `typeof Seats`. Proxies are
    * cheap, so create one for each target, call id or timeout.
    * @param version the version that this program was written for
    */
-  object<Class = any>(className: string, version: number, target?: CallTarget): Declared<Class>
+  object<Class = any>(className: string, version: number, target?: WithPeerId<CallTarget>): Declared<Class>
   /** Returns the status of the first peer that responds. */
   status(request?: StatusRequest): Promise<Status>
   /** Returns the history of the first peer that responds. */
@@ -156,7 +157,7 @@ const historySchema = z.looseObject({ peer: peerIdSchema, items: z.array(z.loose
 export async function createClient(init: ClientInit): Promise<Client> {
   const root = typeof init.root === 'string' ? await readBounded(init.root, MAX_ROOTS_BYTES, PASS_ROOT) : init.root
   const trust = openTrust(root)
-  const seeds = Map.groupBy(init.peers, (address) => peerOfAddress(address))
+  const seeds = Map.groupBy(init.peers.map(toAddressString), (address) => peerOfAddress(address))
   if (seeds.size === 0)
     throw new Refusal('Usage', 'there is no peer to connect to; pass the address of at least one peer')
   const credentials = await readCredentials(init.credentials)
@@ -271,7 +272,7 @@ class LightClient implements Client {
     })
   }
 
-  call(request: CallRequest): Promise<Value> {
+  call(request: WithPeerId<CallRequest>): Promise<Value> {
     const { to } = request
     const needsRosters = typeof to === 'object' && 'group' in to && to.roster !== undefined
     // Only the first call waits for the status or the rosters. Later calls use the cached values while those are refreshed.
@@ -280,12 +281,12 @@ class LightClient implements Client {
     return Promise.all(requested).then(() => this.#route(request))
   }
 
-  #route(request: CallRequest): Promise<Value> {
+  #route(request: WithPeerId<CallRequest>): Promise<Value> {
     this.#declarations.prefetch(request.version)
     return this.#router.call(request)
   }
 
-  object<Class = any>(className: string, version: number, target: CallTarget = {}): Declared<Class> {
+  object<Class = any>(className: string, version: number, target: WithPeerId<CallTarget> = {}): Declared<Class> {
     return calledObject((method, args) =>
       this.call({ ...target, class: className, version, method, args })
     ) as Declared<Class>
@@ -427,6 +428,7 @@ class LightClient implements Client {
   }
 
   async close(): Promise<void> {
+    this.#router.close()
     await this.#calls.close()
     await this.#declarations.settled()
     await this.#control?.close()

@@ -12,7 +12,7 @@ import { advise, upstart } from '../../src/remedy.ts'
 import { openTrust } from '../../src/trust/trust.ts'
 import type { CallRequest, CallTarget, Declared, ProvidedFunctions, Value } from '../../src/versions/author-api.ts'
 import { calledObject } from '../../src/versions/called-object.ts'
-import { type WithPeerId, withPeerString } from '../base/encoding/libp2p-values.ts'
+import type { WithPeerId } from '../base/encoding/libp2p-values.ts'
 import { unreadable } from '../base/os/system-errors.ts'
 import { parseOptions, withOptionNames } from '../peer/config/options.ts'
 import type { Problem } from '../peer/config/setting-problems.ts'
@@ -132,7 +132,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   }
 
   call(request: WithPeerId<CallRequest>): Promise<Value> {
-    if (this.#peer !== undefined) return this.#peer.call(withPeerString(request))
+    if (this.#peer !== undefined) return this.#peer.call(request)
     return Promise.reject(new CallError('Unavailable', `${this.#absence.message}; not executed`))
   }
 

@@ -19,9 +19,9 @@ export type WithPeerId<Target extends CallTarget> = Omit<Target, 'to'> & {
 
 const hasMethod = (value: unknown, name: string): boolean => typeof Object(value)[name] === 'function'
 
-export function withPeerString<Target extends CallTarget>(target: WithPeerId<Target>): Target {
-  const { peer } = Object(target.to) as { peer?: unknown }
-  return (hasMethod(peer, 'toCID') ? { ...target, to: { peer: String(peer) } } : target) as Target
+export function toTarget(to: WithPeerId<CallTarget>['to']): CallTarget['to'] {
+  const { peer } = Object(to) as { peer?: unknown }
+  return hasMethod(peer, 'toCID') ? { peer: String(peer) } : (to as CallTarget['to'])
 }
 
 /** Leaves any other value as it is, so that its validation can name the mistake. */

@@ -22,6 +22,7 @@ import {
   type Target
 } from '../../base/encoding/call.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
+import { toTarget, type WithPeerId } from '../../base/encoding/libp2p-values.ts'
 import type { Calls } from './connections.ts'
 
 export interface RouterInit extends Directory, Pick<Connectivity, 'self' | 'reachable'> {
@@ -65,6 +66,7 @@ export class Router {
   readonly #caller: RouteCaller
   readonly #ids = randomUUID()
   readonly #counted = new Map<string, CallCount>()
+  readonly #closing = new AbortController()
   #lastCounted: CallCount | undefined
   #lastId = 0
   #refusals = 0
@@ -84,7 +86,7 @@ export class Router {
   }
 
   /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
-  call(request: RoutedRequest, marks?: CallMarks): Promise<Value> {
+  call(request: WithPeerId<RoutedRequest>, marks?: CallMarks): Promise<Value> {
     const { class: className, version, method, to, id, timeoutMs = DEFAULT_TIMEOUT_MS, signal, onAttempt } = request
     let args: Encoded
     try {
@@ -109,7 +111,7 @@ export class Router {
       signal,
       ...marks
     }
-    return this.#route(call, to, onAttempt).then(decoded)
+    return this.#route(call, toTarget(to), onAttempt).then(decoded)
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
@@ -127,14 +129,20 @@ export class Router {
     return this.#refusals
   }
 
+  /** Fails the calls that are waiting for their next attempt, and all later ones. Their timers would keep the process alive. */
+  close(): void {
+    this.#closing.abort()
+  }
+
   /** This is a single async function to keep the common case of one attempt cheap. */
   async #route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
     try {
       const route = this.#prepare(call, to)
       for (;;) {
+        if (this.#closing.signal.aborted) throw route.abandon()
         const next = route.next()
         if (next.kind === 'pause') {
-          await pause(route, next.ms, call.signal)
+          await this.#pause(route, next.ms, call.signal)
           continue
         }
         const { candidate, timeoutMs } = next
@@ -150,6 +158,15 @@ export class Router {
     } catch (error) {
       this.count(call, (error as Error).name)
       throw error
+    }
+  }
+
+  async #pause(route: Route, ms: number, signal: AbortSignal | undefined): Promise<void> {
+    const closing = this.#closing.signal
+    try {
+      await delay(ms, undefined, { signal: AbortSignal.any(signal === undefined ? [closing] : [closing, signal]) })
+    } catch {
+      throw closing.aborted ? route.abandon() : route.cancel()
     }
   }
 
@@ -193,14 +210,6 @@ export class Router {
 }
 
 const decoded = ({ value }: Encoded): Value => value
-
-async function pause(route: Route, ms: number, signal: AbortSignal | undefined): Promise<void> {
-  try {
-    await delay(ms, undefined, { signal })
-  } catch {
-    throw route.cancel()
-  }
-}
 
 /**
  * Hashes an id if it is too long, which can happen because the ids of nested calls grow with the nesting depth. The hash is

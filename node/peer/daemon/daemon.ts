@@ -23,6 +23,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { CallRequest, ProvidedFunctions, Value } from '../../../src/versions/author-api.ts'
+import type { WithPeerId } from '../../base/encoding/libp2p-values.ts'
 import type { PendingSubmissions } from '../bundles/pending-submissions.ts'
 import { CALL_PROTOCOLS } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
@@ -55,7 +56,7 @@ export interface RunningPeer {
   readonly http: string | null
   /** In a private fleet, the dashboard needs this token in its query, as in `?token=…`. */
   readonly httpToken: string | undefined
-  call(request: CallRequest): Promise<Value>
+  call(request: WithPeerId<CallRequest>): Promise<Value>
   /** Provides further functions to the classes on this peer, or replaces those of the same names. @throws Refusal Usage */
   provide(functions: ProvidedFunctions): void
   status(): Status
@@ -177,7 +178,7 @@ class Daemon implements StartedPeer {
     return this.#parts.network.addresses()
   }
 
-  call(request: CallRequest): Promise<Value> {
+  call(request: WithPeerId<CallRequest>): Promise<Value> {
     return this.#parts.router.call(request, takeInheritedMarks())
   }
 
@@ -374,6 +375,7 @@ class Daemon implements StartedPeer {
     await this.#endpoints?.close()
     // Close these together, so that the listeners can still send responses while objects finish their running calls.
     await Promise.all([listeners.close(STOP_MS), stopObjects(), conflict.close()])
+    this.#parts.router.close()
     await calls.close()
     loop.close()
     changes.close()

@@ -130,6 +130,13 @@ export class Route {
     return this.#unknown ?? notExecuted('Cancelled', `${nameOf(this.#call)}: cancelled by its caller; not executed`)
   }
 
+  /** Returns the error of a call whose peer or client has closed. */
+  abandon(): CallError {
+    return (
+      this.#unknown ?? new CallError('Unavailable', `${nameOf(this.#call)}: the calling side has stopped; not executed`)
+    )
+  }
+
   #beginRound(): Candidate[] {
     const call = this.#call
     // On a busy machine, the pause may have taken longer than requested.
@@ -254,8 +261,11 @@ const isPinned = (to: Target): to is Required<GroupTarget> =>
   typeof to === 'object' && 'group' in to && to.roster !== undefined
 
 function checkTarget(call: RoutedCall, to: Target): void {
-  if (!isPinned(to)) return
+  if (typeof to !== 'object') return
   const refuse = (fault: string): CallError => notExecuted('ApplicationError', `${nameOf(call)}: ${fault}; not sent`)
+  if (isOnePeer(to) && typeof to.peer !== 'string') throw refuse('the peer must be given by its id or its name')
+  if (!isOnePeer(to) && !('group' in to)) throw refuse("the target must be { peer }, { group } or 'any'")
+  if (!isPinned(to)) return
   if (!Number.isSafeInteger(to.roster) || to.roster < 1) throw refuse('the roster number must be a positive integer')
   if (to.key === undefined) throw refuse('a roster was given without a key to select one of its members')
 }

@@ -9,7 +9,8 @@ import { inProcess } from '../cli/in-process.ts'
 import { Nodes, record, type ServiceNode } from './nodes.ts'
 
 const TALKER = `export default class {
-  static methods = { say: 'observer' } as const
+  static methods = { say: 'observer', hang: 'observer' } as const
+  hang(): Promise<void> { return new Promise(() => undefined) }
   say(text: string): void { console.log(text) }
 }`
 
@@ -53,6 +54,27 @@ describe('what the program around the libp2p service sees (SPEC N40; real proces
       [find(/^peer started$/)?.level, find(/^hello$/)?.object, find(/no such file/)?.level],
       ['info', 'IntSet', 'warn']
     )
+  })
+
+  it('stopping the node ends every call that still waits, whatever it waits for', async () => {
+    const a = await nodes.start('a')
+    const b = await nodes.start('b', { bootstrap: a.getMultiaddrs() })
+    const c = await nodes.start('c', { bootstrap: a.getMultiaddrs() })
+    const source = await fleet.variant('talker', 'v1', [])
+    await writeFile(join(source, 'object.ts'), TALKER)
+    await a.services.upstart.inject((await fleet.pack('', source)).path)
+    const on = ({ peerId }: ServiceNode, version = 1) =>
+      a.services.upstart.object('IntSet', version, { to: { peer: peerId }, timeoutMs: 3_600_000 })
+    for (const node of [a, b, c]) await on(node).say('hello')
+    await c.stop()
+    const calls = [on(a).hang(), on(b).hang(), on(c).say(''), on(a, 2).say(''), on(b, 2).say('')]
+    const ended = Promise.allSettled(calls)
+    await on(b).say('the calls have been sent')
+    await a.stop()
+    const names = (await ended).map((one) => (one.status === 'rejected' ? one.reason.name : 'answered'))
+    assert.deepEqual(names.slice(0, 3), ['OutcomeUnknown', 'OutcomeUnknown', 'Unavailable'])
+    // The other peer may not have refused the call yet.
+    for (const name of names.slice(3)) assert.match(name, /^(Unavailable|OutcomeUnknown)$/)
   })
 
   it('after its key is lost, a node gets its data back as the manual says', async () => {

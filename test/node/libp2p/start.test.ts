@@ -59,23 +59,24 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     assert.throws(() => create({ registrar: { handle() {} } } as never), { name: 'Usage', message: /needs libp2p 3/ })
   })
 
-  it('an old Node.js is refused before it meets syntax that it cannot parse', () => {
-    const entry = 'node/libp2p.ts'
-    const { inputs } = buildSync({
-      ...{ absWorkingDir: PACKAGE_DIRECTORY, entryPoints: [entry], packages: 'external' },
-      ...{ platform: 'node', format: 'esm', bundle: true, write: false, metafile: true }
-    }).metafile
-    const loaded = new Set([entry])
-    for (const file of loaded)
-      for (const { path, kind, external } of inputs[file]!.imports)
-        if (kind === 'import-statement' && !external) loaded.add(path)
-    const isTooNew = (file: string) => /^\s*(await )?using /m.test(readFileSync(join(PACKAGE_DIRECTORY, file), 'utf8'))
-    assert.deepEqual([...loaded].filter(isTooNew), [])
-    const asOld = "Object.defineProperty(process.versions, 'node', { value: '24.10.0' })"
-    const script = `${asOld}; await import('./${entry}')`
-    const { stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: PACKAGE_DIRECTORY })
-    assert.match(String(stderr), /needs Node\.js 24\.11 or newer, but this is 24\.10\.0/)
-  })
+  for (const entry of ['node/libp2p.ts', 'node/index.ts'])
+    it(`${entry} refuses an old Node.js before it meets syntax that it cannot parse`, () => {
+      const { inputs } = buildSync({
+        ...{ absWorkingDir: PACKAGE_DIRECTORY, entryPoints: [entry], packages: 'external' },
+        ...{ platform: 'node', format: 'esm', bundle: true, write: false, metafile: true }
+      }).metafile
+      const loaded = new Set([entry])
+      for (const file of loaded)
+        for (const { path, kind, external } of inputs[file]!.imports)
+          if (kind === 'import-statement' && !external) loaded.add(path)
+      const isTooNew = (file: string) =>
+        /^\s*(await )?using /m.test(readFileSync(join(PACKAGE_DIRECTORY, file), 'utf8'))
+      assert.deepEqual([...loaded].filter(isTooNew), [])
+      const asOld = "Object.defineProperty(process.versions, 'node', { value: '24.10.0' })"
+      const script = `${asOld}; await import('./${entry}')`
+      const { stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: PACKAGE_DIRECTORY })
+      assert.match(String(stderr), /needs Node\.js 24\.11 or newer, but this is 24\.10\.0/)
+    })
 
   it('relative paths keep their meaning when the program changes its directory', async () => {
     const before = process.cwd()

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import type { Call } from '../../../../node/base/encoding/call.ts'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import type { Calls } from '../../../../node/peer/calls/connections.ts'
@@ -50,6 +52,37 @@ const fail =
   }
 
 describe('calls: router', () => {
+  it('closing fails the waiting calls and all later ones, and keeps an unknown outcome unknown', async () => {
+    const request = { ...REQUEST, timeoutMs: 3_600_000 }
+    for (const [first, name] of [
+      ['Unavailable', 'Unavailable'],
+      ['OutcomeUnknown', 'OutcomeUnknown']
+    ] as const) {
+      const answer: Answer = (message, attempt) => fail(attempt === 1 ? first : 'Unavailable', 600_000)(message, 1)
+      const { router, asked } = scripted({ a: answer }, REPEATABLE)
+      const waiting = router.call(request)
+      await new Promise(setImmediate)
+      router.close()
+      await assert.rejects(waiting, { name })
+      const attempts = asked.length
+      await assert.rejects(router.call(request), { name: 'Unavailable', message: /has stopped; not executed/ })
+      assert.equal(asked.length, attempts)
+    }
+  })
+
+  it("a target may be libp2p's PeerId, and any other object is refused at once", async () => {
+    const id = peerIdFromPrivateKey(await generateKeyPair('Ed25519'))
+    const targets: unknown[] = []
+    const { router, candidates } = scripted(
+      { [`${id}`]: () => 'value' },
+      { candidates: (_class, _version, to): Candidate[] => (targets.push(to) ? candidates : []) }
+    )
+    assert.equal(await router.call({ ...REQUEST, to: { peer: id } }), 'value')
+    for (const to of [id, { peer: undefined }, { peer: 7 }])
+      await assert.rejects(router.call({ ...REQUEST, to: to as never }), { name: 'ApplicationError', executed: 'no' })
+    assert.deepEqual(targets, [{ peer: `${id}` }])
+  })
+
   it('N13: a call that is Unavailable at one replica is sent to another, with the same id', async () => {
     const { router, asked, ids } = scripted({ a: fail('Unavailable'), b: fail('Unavailable'), c: () => 'value' })
     assert.equal(await router.call(REQUEST), 'value')
