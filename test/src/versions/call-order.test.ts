@@ -95,6 +95,14 @@ describe('V19: the calls that a draining chain serves', () => {
     assert.equal(offer(outward[0]!.position), true)
   })
 
+  it('V22 a call can come back through a provided function', async () => {
+    const { chain, context, offer } = await begin({})
+    offer(at(50, 1))
+    await context.provided.publish()
+    void chain.drain()
+    assert.equal(offer(at(50, 1, 1, 1), true), true)
+  })
+
   it('an object that calls nobody serves no further calls', async () => {
     const { chain, offer } = await begin({})
     offer(at(50, 1))

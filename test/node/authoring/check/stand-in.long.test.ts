@@ -7,6 +7,20 @@ export default () => {
   return { add: mutator((post) => void posts.push(post)), list: observer(() => posts) }
 }`
 
+const SPEC = `import { defineSpec, defineType, oneOf } from 'upstart-peer/spec'
+const add = (posts: string[], text: string) => [...posts, text]
+const Posts = defineType({ initial: [] as string[], methods: ({ observer, mutator }) => ({
+  post: mutator([oneOf('a', 'b')], add),
+  list: observer([], (posts) => posts)
+}) })
+export default defineSpec({
+  old: Posts,
+  new: Posts,
+  invariant: (old, next) => old.join() === next.join(),
+  mapping: (old) => old,
+  shadows: { old: { post: add }, new: { post: add } }
+})`
+
 const versionOf = (stored: string, more: Partial<Version> = {}): Version => ({
   code: classOf(
     { post: 'mutator', list: 'observer' },
@@ -43,6 +57,13 @@ describe('V22: the check with a stand-in for provided functions', function () {
     const { code, out } = await project.run('check')
     assert.notEqual(code, 0)
     assert.match(out, /version 2 does not declare that it needs add/)
+  })
+
+  it('checks the class together with its stand-in against a specification', async () => {
+    const fields = "past: 'subtype', spec: './spec.ts', needs: { provided: ['add', 'list'] }"
+    await project.write(versionOf("'' + text", { fields, files: { 'stand-in.ts': STAND_IN, 'spec.ts': SPEC } }))
+    const { code, out, error } = await project.run('check')
+    assert.equal(code, 0, out + error)
   })
 
   it('says which methods it skips without one', async () => {

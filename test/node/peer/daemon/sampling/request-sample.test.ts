@@ -139,9 +139,10 @@ describe('sampling at the proxy', () => {
 describe('sampling calls', () => {
   const methods = { get: { kind: 'observer' }, put: { kind: 'mutator' }, http: { kind: 'mutator' } }
   const version = { className: 'Shop', upgrade: { interface: { methods } } } as unknown as LineageVersion
+  const source = { peer: 'sender', via: 'gateway' } as const
   async function call(sample: RequestSample, method: string, args: unknown[], result: unknown = null): Promise<void> {
     const outcome = result instanceof Error ? Promise.reject(result) : Promise.resolve(Encoded.of(result))
-    const made = { version: 1, method, args: Encoded.of(args), callId: 'id', held: false, timeoutMs: 1000 }
+    const made = { version: 1, method, args: Encoded.of(args), callId: 'id', source, held: false, timeoutMs: 1000 }
     sampleCall(sample, made, outcome, () => version)
     await Promise.allSettled([outcome])
   }
@@ -158,6 +159,7 @@ describe('sampling calls', () => {
         method,
         args: new Uint8Array(Encoded.of(args).bytes),
         callId: 'id',
+        source,
         fingerprint: fingerprintOf(Encoded.of(null).bytes)
       }
     ]
