@@ -28,19 +28,14 @@ export function orderCandidates(
   if (found.length <= 1) return found
   const ranked = found.map((candidate, index) => {
     const { peer, serving } = candidate
+    const readiness = serving ? (isServing(candidate, version) ? 0 : 1) : 2
+    if (key !== undefined) return { candidate, tier: readiness, order: -scoreOf(key, peer) }
     const distance = peer === caller.self ? 0 : caller.reachable(peer) ? 1 : 2
-    const rank = [serving ? (isServing(candidate, version) ? 0 : 1) : 2]
-    if (key === undefined) rank.push(distance, caller.inFlight(peer), (index + rotation) % found.length)
-    else rank.push(-scoreOf(key, peer))
-    return { candidate, rank }
+    const turn = (index + rotation) % found.length
+    return { candidate, tier: 3 * readiness + distance, order: caller.inFlight(peer) * found.length + turn }
   })
-  ranked.sort((one, other) => compare(one.rank, other.rank))
+  ranked.sort((one, other) => one.tier - other.tier || one.order - other.order)
   return ranked.map(({ candidate }) => candidate)
-}
-
-function compare(one: number[], other: number[]): number {
-  for (const [index, value] of one.entries()) if (value !== other[index]) return value - other[index]!
-  return 0
 }
 
 /**

@@ -113,6 +113,12 @@ export function isServedElsewhere(peer: PeerQueries, object: string, reachable: 
   return peer.view.all().some(({ record }) => serves(record) && !hasLeft(record) && reachable(record.peer))
 }
 
+/** Returns true if the next version has a future simulation object and its bundle is on this peer. */
+export function canStartNext(peer: PeerQueries, object: string): boolean {
+  const next = peer.log.schema.next(object, peer.objects.get(object)?.record().highest ?? 0)
+  return next !== undefined && next.upgrade.future !== null && peer.pieces.isReady(next.entry.manifest.bundle.sha256)
+}
+
 /** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class. */
 export function entryOf(peer: PeerQueries, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)

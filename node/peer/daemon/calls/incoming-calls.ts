@@ -9,7 +9,7 @@ import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../../../src/overlay/rollout/hosted-objects.ts'
 import { ADAPTER_START_MS, maxWaitMs, RETRY_AFTER_MS } from '../../../../src/overlay/routing/call-waits.ts'
 import { removedError, unknownClass } from '../../../../src/overlay/routing/directory.ts'
-import { absenceOf, isRemoved, knownClasses } from '../../../../src/overlay/routing/view-directory.ts'
+import { absenceOf, canStartNext, isRemoved, knownClasses } from '../../../../src/overlay/routing/view-directory.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../../src/remedy.ts'
 import { isLater, type Ticket } from '../../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../../src/upgrade/access-control.ts'
@@ -207,7 +207,7 @@ export class IncomingCalls {
     if (isReached() === undefined) {
       post({ type: 'wanted', object, version })
       const waitMs = maxWaitMs(deadline - performance.now())
-      const boundMs = call.object === undefined ? waitMs : this.#canStartNext(object) ? ADAPTER_START_MS : 0
+      const boundMs = call.object === undefined ? waitMs : canStartNext(peer, object) ? ADAPTER_START_MS : 0
       await changes.until(isReached, Math.min(waitMs, boundMs), signal)
       checkNotCancelled(signal)
       this.#checkRemoved(call)
@@ -225,13 +225,6 @@ export class IncomingCalls {
     throw new CallError('Unavailable', `${object} ${state}; not executed`, {
       retryAfterMs: RETRY_AFTER_MS.missingAdapter
     })
-  }
-
-  /** Returns true if the next version has a future simulation object and its bundle is on this peer. */
-  #canStartNext(object: string): boolean {
-    const { peer } = this.#init
-    const next = peer.log.schema.next(object, peer.objects.get(object)?.record().highest ?? 0)
-    return next !== undefined && next.upgrade.future !== null && peer.pieces.isReady(next.entry.manifest.bundle.sha256)
   }
 
   /** Checks the caller against the access list of the requested version, and against a later restriction (SPEC A8). */
