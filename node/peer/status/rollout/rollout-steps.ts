@@ -73,9 +73,12 @@ export function rolloutSteps(
     })
     const steps = place(selectApplicable(stages, reports), reports, { known: peers, run })
     const halt = status.halts.find((one) => one.object === object && one.version === version)
+    // No guard halts a version that has failed on all of its hosts, since no host is left to be held back.
+    const isTried = status.peers.some(({ objects }) => objects[object]?.target === version)
+    const reason = halt?.text ?? (logged?.standing === 'faulty' && !isTried ? 'the version is faulty' : undefined)
     // A guard halts the roll-out as soon as its evidence is known, even if the peers are still waiting for something else.
     const halted = (step: RolloutStep): RolloutStep =>
-      halt !== undefined && step.state === 'now' ? { ...step, state: 'halted', reason: halt.text, dueAt: null } : step
+      reason !== undefined && step.state === 'now' ? { ...step, state: 'halted', reason, dueAt: null } : step
     return [{ object, className, version, steps: withRun(steps.map(halted), status, logged?.migrateOnce) }]
   })
 }

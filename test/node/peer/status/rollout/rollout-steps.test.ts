@@ -34,6 +34,8 @@ interface Seen {
   aborted?: boolean
   hastened?: boolean
   halts?: object[]
+  /** Whether the version is faulty, and every peer has given it up. */
+  isGivenUp?: boolean
   /** The state of the run of `migrateOnce`. */
   migration?: string
   /** Selects the peers that match a cohort. By default, all of `states` match. */
@@ -61,19 +63,21 @@ function shown(schedule: Schedule, seen: Seen): string[] {
   }
   const records = Array.from({ length: SIX }, (_, at) => {
     const [kind = 'permit', reason = '', until] = waits[at - run] ?? waits.at(-1) ?? []
-    const waiting = { version: 1, target: 2, phase: 'waiting', failed: [], reason, why: { kind, peers: [] } }
+    const target = seen.isGivenUp ? 0 : 2
+    const waiting = { version: 1, target, phase: 'waiting', failed: [], reason, why: { kind, peers: [] } }
     const objects = { Cart: at < run ? { version: 2, target: 0, phase: 'idle' } : waiting }
     return { peer: `p${at}`, objects, waits: until === undefined ? {} : { Cart: { kind, until } } }
   })
   const tally = { objects: [{ object: 'Cart', className: 'Cart', peers: SIX, versions: [{ version: 2, run }] }] }
   const migrateOnce = seen.migration && { peer: 'p0', state: seen.migration }
+  const standing = seen.isGivenUp ? 'faulty' : 'on trial'
   const [rollout] = rolloutSteps(
     core as never,
     {
       tally,
       halts,
       peers: records,
-      log: [{ version: 2, aborted, migrateOnce, ordered: hastened ? ['hasten'] : [] }]
+      log: [{ version: 2, standing, aborted, migrateOnce, ordered: hastened ? ['hasten'] : [] }]
     } as never
   )
   return (rollout?.steps ?? []).map(({ state, peers, text, reason, dueAt }) =>
@@ -151,6 +155,11 @@ describe('the steps of a schedule', () => {
       'halted an operator approves it waits for approval',
       'next 0/6 all peers'
     ])
+  })
+
+  it('show a halt once every peer has given up a faulty version', () => {
+    const schedule: Schedule = { when: immediately(), constraints: [] }
+    assert.deepEqual(shown(schedule, { isGivenUp: true }), ['halted 0/6 all peers the version is faulty'])
   })
 
   it('show when the next step is due, unless a guard has halted the roll-out', () => {
