@@ -4,6 +4,7 @@ import { Generator } from '../../../src/prng.ts'
 import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../harness/faults.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { freePort } from '../../harness/free-port.ts'
+import { EMBEDDING_PROGRAM } from './embedded.ts'
 import { type OnceReport, startPaying, TILL } from './once-law.ts'
 import { groupsOfThree, UpgradeLoop } from './upgrade-loop.ts'
 
@@ -56,6 +57,8 @@ async function run(
 ): Promise<ChaosReport> {
   const random = new Generator(seed)
   const daemons = groupsOfThree(peers)
+  // The second peer of each group is a service of a libp2p node.
+  for (const daemon of daemons.filter((_, index) => index % 3 === 1)) daemon.program = EMBEDDING_PROGRAM
   const gateways = new Map<string, string>()
   for (const daemon of daemons) {
     const place = `127.0.0.1:${await freePort()}`

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { drawEpisode, type Episode, WEIGHTS } from './episode.ts'
+import { drawEpisode, type Episode, MEMBERS, WEIGHTS } from './episode.ts'
 import { shrinkSteps } from './shrink.ts'
 
 describe('the episodes of scripts/chaos', () => {
@@ -13,6 +13,12 @@ describe('the episodes of scripts/chaos', () => {
       new Set(steps.map(({ what }) => what)),
       new Set([...Object.keys(WEIGHTS), 'release', 'delete-files', 'damage-files', 'copy-data', 'old-copy'])
     )
+  })
+
+  it('twenty seeds draw fleets with no embedded peer, with one and with two', () => {
+    const count = (seed: number) => drawEpisode(seed).embedded!.filter((index) => index < MEMBERS).length
+    const counts = Array.from({ length: 20 }, (_, seed) => count(seed))
+    for (const wanted of [0, 1, 2]) assert.ok(counts.includes(wanted), `${wanted}`)
   })
 
   it('shrinking keeps only the steps that a failure needs, within its number of runs', async () => {

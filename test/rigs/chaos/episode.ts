@@ -82,6 +82,8 @@ export interface Episode {
   first: Code
   /** Without it, `Notes` calls no other peers. */
   tour?: Tour
+  /** The indexes of the hosts whose peer is a service of a libp2p node. */
+  embedded?: number[]
   steps: Step[]
 }
 
@@ -96,7 +98,15 @@ export const WEIGHTS: Readonly<Record<Drawn, number>> = {
   ...{ 'kill-server': 2, 'hang-server': 3, 'kill-peer': 4, 'break-hook': 4 }
 }
 
-export function drawEpisode(seed: number): Episode {
+export const drawEpisode = (seed: number): Episode => ({ ...drawSteps(seed), embedded: drawEmbedded(seed) })
+
+/** Most fleets are mixed. The draw has a generator of its own, so that it does not change the steps of a seed. */
+export function drawEmbedded(seed: number): number[] {
+  const random = new Generator(seed, 91)
+  return Array.from({ length: 2 * MEMBERS }, (_, index) => index).filter(() => random.chance(0.35))
+}
+
+function drawSteps(seed: number): Episode {
   const random = new Generator(seed, 64)
   const episode = drawCommands(random, seed)
   const insert = (deed: Deed | StateDeed, from = 0): number => {

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { loadPeerKey } from '../../../node/peer/keys/peer-key.ts'
 import { ownDirectory } from '../../../node/peer/store/data-directory.ts'
 import { type Daemon, Daemons, freePort } from '../../harness/daemons.ts'
-import { CHECKOUT } from './checkout.ts'
+import { CAN_EMBED, judgeGuest, nodeKeyFile, programOf } from './embedded.ts'
 import { NODE_FLAGS, type Service } from './episode.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 import type { Trace } from './trace.ts'
@@ -16,6 +16,7 @@ export interface Host {
   readonly name: string
   readonly peer: string
   readonly listen: string
+  readonly isEmbedded: boolean
   readonly ports: Readonly<Record<Service, number>>
   /** A host that is `lost` starts again only if it is readmitted, or if its group has no majority without it. */
   role: 'member' | 'leaving' | 'lost'
@@ -52,12 +53,14 @@ export class Hosts {
   }
 
   /** Prepares a host, without starting its peer. */
-  async add(): Promise<Host> {
+  async add(embeds: boolean): Promise<Host> {
     const name = `p${this.all.length + 1}`
     ownDirectory(resolve(name))
-    const { peer } = await loadPeerKey(join(name, 'peer.key'))
+    const isEmbedded = embeds && CAN_EMBED
+    const { peer } = await loadPeerKey(isEmbedded ? nodeKeyFile(name) : join(name, 'peer.key'))
     const ports = { Notes: await freePort(), Files: await freePort(), Toy: await freePort() }
-    const host: Host = { name, peer, listen: `/ip4/127.0.0.1/tcp/${await freePort()}`, ports, role: 'member' }
+    const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`
+    const host: Host = { name, peer, listen, isEmbedded, ports, role: 'member' }
     this.all.push(host)
     this.#toy.add(name, peer, ports.Toy)
     this.#writeContext()
@@ -87,7 +90,7 @@ export class Hosts {
       host.daemon = await this.daemons.spawn({
         name,
         group: GROUP,
-        program: join(CHECKOUT, 'node/bin/upstart-peer.js'),
+        program: programOf(host.isEmbedded),
         nodeFlags: NODE_FLAGS,
         flags: ['--config', configurationOf(host)]
       })
@@ -101,6 +104,7 @@ export class Hosts {
     this.#trace.note(`the peer ${host.name} gets ${signal}`)
     host.endExemption = this.#toy.exempt(host.name)
     await this.daemons.stop(host.daemon!, signal)
+    this.#trace.report(judgeGuest(host.daemon!))
   }
 
   async restart(host: Host): Promise<void> {

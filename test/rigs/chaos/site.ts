@@ -30,10 +30,12 @@ export class Site {
   /** The number of calls that have come back to their peer. */
   tours = 0
   readonly #hasTours: boolean
+  readonly #embedded: readonly number[]
   #drafted = 0
 
   constructor(episode: Episode) {
     this.#hasTours = episode.tour !== undefined
+    this.#embedded = episode.embedded ?? []
     this.toy = new ToyCluster(episode.quirks, this.trace)
     this.hosts = new Hosts(this.toy, this.trace)
     this.author = new Author(episode, this.toy)
@@ -65,7 +67,7 @@ export class Site {
   }
 
   async addHost(): Promise<Host> {
-    const host = await this.hosts.add()
+    const host = await this.hosts.add(this.#embedded.includes(this.hosts.all.length))
     this.clients.push(...SERVICES.map((service) => new ServiceClient(service, host.name, host.ports[service])))
     return host
   }

@@ -3,6 +3,7 @@
  * the seed determines the steps but not the timing.
  */
 import { Generator } from '../../../../src/prng.ts'
+import { drawEmbedded } from '../episode.ts'
 
 /** `Shelf` runs on every host, and `Mail` has `hosts: one`. */
 export const APPLICATIONS = ['Shelf', 'Mail'] as const
@@ -71,6 +72,8 @@ export interface ApplicationEpisode {
   habits: Record<Application, Habits>
   /** The index of a host that has no sandbox. */
   unconfinedHost?: number
+  /** The indexes of the hosts whose peer is a service of a libp2p node. */
+  embedded?: number[]
   steps: Step[]
 }
 
@@ -191,7 +194,7 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const episode = withRelabelling(withWorkers({ seed, habits, steps }))
   const varied = withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
   const stored = withHabit(withHabit(varied, 'hasScratchTable', 76), 'hasVolume', 82)
-  return withDamagedCode(withSkippedReleases(withUnconfinedHost(stored)))
+  return { ...withDamagedCode(withSkippedReleases(withUnconfinedHost(stored))), embedded: drawEmbedded(seed) }
 }
 
 /** Gives a habit to half of the episodes. Each of these draws has a generator of its own too. */

@@ -1,12 +1,12 @@
 /** The hosts of an episode with applications. The first host has the label for `Mail`. */
 
 import { readFileSync, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/base/os/processes.ts'
 import { type Daemon, Daemons, freePort } from '../../../harness/daemons.ts'
-import { CHECKOUT } from '../checkout.ts'
 import { SECRET } from '../command-law.ts'
+import { CAN_EMBED, judgeGuest, programOf } from '../embedded.ts'
 import { NODE_FLAGS } from '../episode.ts'
 import type { Trace } from '../trace.ts'
 import type { Application } from './episode.ts'
@@ -46,7 +46,7 @@ export class Hosts {
   }
 
   /** @param volumes the directories to which the applications may write */
-  async add(volumes: readonly string[], sandbox: 'bwrap' | 'none'): Promise<Host> {
+  async add(volumes: readonly string[], sandbox: 'bwrap' | 'none', embeds: boolean): Promise<Host> {
     const name = hostName(this.all.length)
     const hasMail = this.all.length === 0
     const ports = { Shelf: await freePort(), ...(hasMail && { Mail: await freePort() }) }
@@ -60,7 +60,7 @@ export class Hosts {
     const configuration = resolve(`${name}.yaml`)
     writeFileSync(configuration, JSON.stringify(settings))
     const flags = ['--config', configuration]
-    const program = join(CHECKOUT, 'node/bin/upstart-peer.js')
+    const program = programOf(embeds && CAN_EMBED)
     const bootstrap = this.all.map(({ daemon }) => daemon.addresses[0]!)
     const daemon = await this.daemons.spawn({ name, group: GROUP, bootstrap, program, nodeFlags: NODE_FLAGS, flags })
     const host = { name, daemon, ports, isUp: true, kills: [] }
@@ -81,6 +81,7 @@ export class Hosts {
     host.isUp = false
     this.#onChange(`the peer ${host.name} gets ${signal}`)
     await this.daemons.stop(host.daemon, signal)
+    this.#trace.report(judgeGuest(host.daemon))
     if (signal === 'SIGKILL') host.kills.push(Date.now())
   }
 
@@ -93,7 +94,7 @@ export class Hosts {
     this.#trace.note(`${workers.length} workers of ${host.name} get SIGKILL`)
   }
 
-  /** Takes the label of the workers away for a moment. The peer notices its return during the next step. */
+  /** Takes the label of the workers away for a moment. A daemon notices its return during the next step. */
   async relabel({ name }: Host): Promise<void> {
     const file = resolve(`${name}.yaml`)
     const settings = readFileSync(file, 'utf8')

@@ -35,9 +35,11 @@ export class Site {
   readonly irreversible = { Shelf: new Set<number>(), Mail: new Set<number>() }
   readonly #directory = process.cwd()
   readonly #volumes = new Map<Application, VolumeLedger>()
+  readonly #embedded: readonly number[]
   readonly #unconfinedHost: number | undefined
 
-  constructor({ habits, unconfinedHost }: ApplicationEpisode) {
+  constructor({ habits, unconfinedHost, embedded = [] }: ApplicationEpisode) {
+    this.#embedded = embedded
     this.#unconfinedHost = unconfinedHost
     for (const application of APPLICATIONS.filter((one) => habits[one].hasVolume))
       this.#volumes.set(application, new VolumeLedger(volumeOf(application)))
@@ -58,7 +60,9 @@ export class Site {
 
   async addHost(): Promise<void> {
     const volumes = [...this.#volumes.values()].map(({ directory }) => directory)
-    const host = await this.hosts.add(volumes, this.hosts.all.length === this.#unconfinedHost ? 'none' : 'bwrap')
+    const index = this.hosts.all.length
+    const sandbox = index === this.#unconfinedHost ? 'none' : 'bwrap'
+    const host = await this.hosts.add(volumes, sandbox, this.#embedded.includes(index))
     for (const application of APPLICATIONS.filter((one) => one in host.ports)) {
       const client = new RowClient(application, host, this.#volumes.get(application))
       this.clients.push(client)
