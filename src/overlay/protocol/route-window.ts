@@ -18,6 +18,8 @@ const ACTION = /(?:^|&)((?:action|do|route)=[a-z_-]{1,24})(?:&|$)/
 export const ANY_ID = '*'
 /** The suffix of a route whose response may have come from the router or the login, and not from the route's own code. */
 export const DIVERTED = ' diverted'
+/** Precedes the name of a GraphQL operation, which is the last segment of its route. */
+export const OPERATION = '/#'
 
 export interface RouteCalls extends CallCounts {
   readonly route: string

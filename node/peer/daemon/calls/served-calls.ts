@@ -7,7 +7,7 @@
 import { CallError, type CallErrorName } from '../../../../src/errors.ts'
 import { DEFAULT_HEALTH_PATH } from '../../../../src/http-method.ts'
 import { NO_CALLS } from '../../../../src/overlay/protocol/call-sample.ts'
-import { DIVERTED, routeOf } from '../../../../src/overlay/protocol/route-window.ts'
+import { DIVERTED, OPERATION, routeOf } from '../../../../src/overlay/protocol/route-window.ts'
 import { type CallCounts, mostlyFails } from '../../../../src/schedule/traffic-comparison.ts'
 import { isLongPoll } from '../../../../src/upgrade/application/long-polls.ts'
 import { isReadingMethod } from '../../../base/http/operations.ts'
@@ -27,7 +27,7 @@ interface Served {
   >
 }
 
-/** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */
+/** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status or GraphQL errors, or was `accepted`. */
 export type RequestKind = 'probe' | 'rejected' | 'accepted'
 
 /** A number is the status with which a request that writes was refused. */
@@ -167,13 +167,14 @@ export class ServedCalls {
     if (process?.application === undefined) return
     const { method = 'GET', target, status, operation } = http
     const route = routeOf(method, target)
+    const narrowest = operation === undefined ? route : route + OPERATION + operation.name
     // No label tells a crash from a refusal, but the guard can tell that an operation no longer returns data.
     if (operation !== undefined) {
       const outcome = operation.hasData ? 'worked' : 'failed'
-      this.#init.metrics.onRouteEnded?.(object, attempt, `${route}/#${operation.name}`, outcome, process.maskSecrets)
+      this.#init.metrics.onRouteEnded?.(object, attempt, narrowest, outcome, process.maskSecrets)
     }
     if (kind === 'rejected' || kind === 'accepted')
-      this.#init.metrics.onResponse?.(object, attempt, route, kind === 'rejected', process.maskSecrets)
+      this.#init.metrics.onResponse?.(object, attempt, narrowest, kind === 'rejected', process.maskSecrets)
     const outcome = judgeRequest(method, status, error, process)
     if (outcome === undefined) return
     const hasWorked = outcome === 'worked' && status !== undefined
@@ -203,8 +204,7 @@ function kindOf(
   const path = process?.healthPath ?? DEFAULT_HEALTH_PATH
   if (target.startsWith(path) && (target.length === path.length || target[path.length] === '?')) return 'probe'
   if (error !== undefined || status === undefined || process?.failureStatuses !== undefined) return undefined
-  // Only an application has routes, by which its operations are judged one by one.
-  if (operation?.hasData === false && process?.application === undefined) return 'rejected'
+  if (operation?.hasData === false) return 'rejected'
   return status >= 400 && status < 500 ? 'rejected' : 'accepted'
 }
 

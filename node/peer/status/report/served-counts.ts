@@ -15,7 +15,7 @@ export interface ServedCount {
   /** The number of calls, excluding calls that the client cancelled early. */
   calls: number
   failed: number
-  /** The requests for the health path, and the other ones with a 4xx status. They are omitted if 0. */
+  /** The requests for the health path, and the other ones with a 4xx status or only GraphQL errors. They are omitted if 0. */
   probes?: number
   failedProbes?: number
   rejected?: number

@@ -1,7 +1,8 @@
 /**
  * Notices when a new version rejects the requests that its predecessor accepted. A 4xx status usually blames the client,
  * so it is not a failure. But if the responses go from almost no 4xx to mostly 4xx with an upgrade, the clients have not changed.
- * The 4xx responses then count as failed calls, which the guards of every release already act on.
+ * The 4xx responses then count as failed calls, which the guards of every release already act on. A GraphQL response that has only
+ * the errors of resolvers counts like a 4xx status.
  *
  * A crawler or a client with an expired login also causes a wave of 4xx responses, but the usual visitors are still served. The routes
  * of an application tell the two apart.
@@ -14,7 +15,7 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
-import type { RouteCalls } from '../../protocol/route-window.ts'
+import { OPERATION, type RouteCalls } from '../../protocol/route-window.ts'
 import { indexRoutes, NO_ROUTES, type RouteTable, successesIn } from './route-table.ts'
 
 /** The share of 4xx responses before the upgrade up to which there were "almost none". */
@@ -88,8 +89,11 @@ export function addResponses(
   return { recent, loss, usual, ms, hasJumped: loss >= 0 && mostlyFails(recent) && failsMore(recent, before) }
 }
 
-export const describeJump = (before: CallCounts, hasRoutes: boolean): string =>
-  `most responses have a 4xx status${hasRoutes ? '' : ' or only GraphQL errors'}, compared with ${formatPercent(Number(failureRate(before).toPrecision(2)))} before the upgrade`
+export function describeJump(before: CallCounts, routes: Responses['routes']): string {
+  const mayBeGraphql = routes?.some(({ route, failed }) => failed > 0 && route.includes(OPERATION)) ?? true
+  const share = formatPercent(Number(failureRate(before).toPrecision(2)))
+  return `most responses have a 4xx status${mayBeGraphql ? ' or only GraphQL errors' : ''}, compared with ${share} before the upgrade`
+}
 
 /** Returns the counts for the baseline of the next version. */
 export const usualClientErrors = ({ usual }: ClientErrors): CallCounts => ({

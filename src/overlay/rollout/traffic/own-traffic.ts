@@ -488,9 +488,7 @@ export class ObjectTraffic {
     const { clientErrors: known, routeTable } = this.#history
     const clientErrors = addResponses(known, window, before, this.#demands.soakMs, routeTable)
     this.#history = { ...this.#history, clientErrors }
-    return clientErrors.hasJumped
-      ? { failed: failed + rejected, fault: describeJump(before!, responses !== undefined) }
-      : measured
+    return clientErrors.hasJumped ? { failed: failed + rejected, fault: describeJump(before!, responses) } : measured
   }
 
   /** An operator has ordered a restart. */

@@ -35,13 +35,14 @@ describe('S65: a GraphQL operation', () => {
     assert.deepEqual(listHalts(traffic(ORDER, DATA), traffic(ORDER, forgotten)), [])
   })
 
-  it('halts a program without routes if most of its requests now return only errors', () => {
-    const shop = new Shop(false, { 'POST /api': [20, 200, [ORDER, DATA]] })
-    shop.process = {}
-    shop.serve(12, { 'POST /api': [20, 200, [ORDER, DATA]] }).shipOnTrial()
-    shop.serve(4, { 'POST /api': [20, 200, [ORDER, CRASH]] }, { 'POST /api': [20, 200, [ORDER, DATA]] })
-    assert.match(shop.status('peer-b').halts![0]!.text, /only GraphQL errors/)
-  })
+  for (const [kind, process] of Object.entries({ 'an application': { application: {} }, 'a program': {} }))
+    it(`raises the error rate of ${kind} if most requests now return only errors, which shows on the last host too`, () => {
+      const shop = new Shop()
+      shop.process = process
+      shop.serve(1, { 'POST /api': [3, 200, [ORDER, DATA]] }).ship('Shop')
+      shop.serve(2, { 'POST /api': [20, 200, [ORDER, CRASH]] })
+      assert.match(JSON.stringify(shop.alarms()), /only GraphQL errors/)
+    })
 
   it('is recognized by the id of its document, unlike a request of another API', () => {
     const nameOf = (target: string, body?: object) =>
