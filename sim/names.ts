@@ -14,6 +14,8 @@ export const objectName = (lineage: string): string => `${lineage}v1`
 /** Returns the name of the object to which a class such as Thingv3 belongs. */
 export const objectOfClass = (className: string): string => objectName(className.slice(0, className.lastIndexOf('v')))
 export const lineageOfObject = (object: string): string => object.slice(0, -'v1'.length)
+/** The only method of a simulated class. */
+export const METHOD = 'call'
 export const addressOf = (index: number): string => `/sim/${index}`
 
 /** Returns the number that a scenario's version has in the upgrade files. @param numbers see `Scenario.versionNumbers` */

@@ -56,6 +56,8 @@ export interface SimulationEffort {
   costMs: number
   /** The fraction of calls that a simulation object rejects. */
   disallows: number
+  /** Whether the methods of the simulation objects are declared stateless, so that a calling peer may run them. @default false */
+  isStateless?: boolean
 }
 
 /** How long an upgrade takes, and on which peers it fails. */
@@ -272,6 +274,8 @@ export interface CallOptions {
   from?: 'clients' | 'fleet'
   /** Whether another peer can serve a call if the called one cannot. @default true, except between peers without groups */
   failover?: boolean
+  /** Whether a call may be retried after an unknown outcome. @default as an upgrade file declares it, and otherwise false */
+  idempotent?: boolean
   /** Whether calls name no version, like the requests to an application. */
   isUnversioned?: true
   /** The version at which external clients call. @default clients upgrade at the same pace as the peers */

@@ -21,6 +21,7 @@ export type Rule =
   | 'M42' // Everything that a record or a response claims is durable.
   | 'M43' // A version that a record lists as served is really served.
   | 'M44' // Every call succeeds or fails by its deadline.
+  | 'M45' // A call that is not idempotent runs at most once.
   | 'M50' // No peer skips a domain that has no peers.
   | 'M49' // No peer begins an upgrade that it knows to be paused.
   | 'M76' // Components are notified when their inputs change.

@@ -1,29 +1,28 @@
 /**
- * Simulates client calls in order to measure how a roll-out and faults affect callers. It counts how many calls are
- * served by simulation objects, how many are delayed, and how many fail.
- *
- * Calls come either from external clients or from the fleet's own peers. External clients call continuously and fail over to
- * other peers, as `node/client.ts` does, unless each stays with its host. A peer calls at the version that its code was written
- * for. If the callee does not serve that version yet, the call makes the callee start a simulation object.
+ * Generates the calls that show how a roll-out and faults affect callers. They come either from external clients or from the fleet's
+ * own peers, and the production router takes them to their callees (`simulated-call.ts`).
  */
 
+import { findHosts } from '../../src/overlay/routing/view-directory.ts'
 import type { Generator } from '../../src/prng.ts'
+import type { MethodDeclaration } from '../../src/upgrade/manifest.ts'
+import type { CallTarget } from '../../src/versions/author-api.ts'
 import type { Point } from '../checks/time-series.ts'
 import { otherMembers } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
-import { hosts } from '../machine/reference-object.ts'
-import { objectName } from '../names.ts'
+import { groupName, METHOD, objectName } from '../names.ts'
+import type { CallNetwork } from '../network/call-connections.ts'
+import type { Links } from '../network/message-delay.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
-import { roundTo } from '../numbers.ts'
-import type { CallOptions } from '../scenario.ts'
+import { type CallOptions, isUpgrade, type Scenario } from '../scenario.ts'
+import { type Availability, CallCounts } from './call-counts.ts'
+import { Callees } from './callees.ts'
+import { type Caller, ExternalClient, PeerCaller, queriesOf } from './callers.ts'
 import type { Fleet } from './fleet.ts'
 import { Load } from './load.ts'
+import { type CallContext, SimulatedCall } from './simulated-call.ts'
 
-/** The delay before retrying a call that no peer could serve. */
-const RETRY_MS = 200
-/** The number of peers that a client tries before it backs off, in a fleet without groups. A real client tries all known peers. */
-const TRIED = 8
 /**
  * The maximum number of calls per second that are simulated individually. At higher rates, each simulated call represents
  * several calls.
@@ -31,73 +30,27 @@ const TRIED = 8
 export const MOST_SIMULATED = 250
 /** The interval between load measurements for schedules that depend on load. It equals the daemon's measurement period. */
 const MEASURED_MS = 10_000
-/** The caller index of an external client. */
-const OUTSIDE = -1
-/** The version of a call that names none, which any version serves. */
-const ANY_VERSION = -1
+/** The maximum number of clients that may call any peer. Each of them holds a whole status. */
+const MOST_ROAMING = 64
 
-export interface Availability {
-  calls: number
-  failed: number
-  /** The number of failed calls that were rejected because the peers were overloaded. */
-  refused: number
-  /** The number of calls that a simulation object rejected. */
-  disallowed: number
-  /** The number of calls that a simulation object served because the callee runs a different version. */
-  simulated: number
-  /** Of those, the calls at an older and at a newer version than the callee's. */
-  past: number
-  future: number
-  /** The number of calls that were served by a peer other than the first choice. */
-  elsewhere: number
-  /** The number of calls that succeeded only after a retry or after queueing. */
-  waited: number
-  /** The longest time that any call took to succeed or fail. */
-  longestMs: number
-  /** The mean latency that simulation objects added, over all successful calls. */
-  simulationMs: number
-}
+type Target = NonNullable<CallTarget['to']>
 
-interface Call {
-  version: number
-  caller: number
-  callee: number
-  begunAt: number
-  /** Whether the call is in a server's queue, in which case it succeeds when the wait is over. */
-  isAccepted: boolean
-  /** The adapter that has taken the call. It counts once the call has succeeded. */
-  adapter?: { kind: 'past' | 'future'; costMs: number }
-}
-
-type Outcome = 'answered' | 'disallowed' | 'unavailable'
-
-/** Generates calls, retries them until their deadline, and counts the outcomes. Every call is either finished or in `#waiting`. */
+/** Starts calls at the scenario's rate, and counts their outcomes. Every call is either finished or in `#running`. */
 export class Clients {
-  readonly counts: Availability = {
-    calls: 0,
-    failed: 0,
-    refused: 0,
-    disallowed: 0,
-    simulated: 0,
-    past: 0,
-    future: 0,
-    elsewhere: 0,
-    waited: 0,
-    longestMs: 0,
-    simulationMs: 0
-  }
   readonly load: Load
   readonly #fleet: Fleet
   readonly #options: CallOptions
   readonly #random: Generator
   /** The object that clients call. An object keeps the name of the class that was installed first. */
   readonly #object: string
-  /** The version that each peer currently serves, or 0 if it is not serving. This array avoids cache misses on the machine objects. */
-  readonly #served: Int32Array
-  /** For each peer, the highest version for which it has been asked to start a simulation object. */
-  readonly #wanted: Int32Array
-  /** The calls that are queued or waiting for a retry. Most calls complete immediately and are never added to this set. */
-  readonly #waiting = new Set<Call>()
+  readonly #methods: readonly [name: string, declaration: MethodDeclaration][]
+  readonly #network: CallNetwork
+  readonly #context: CallContext
+  readonly #counts: CallCounts
+  /** The callers are created at their first call. */
+  readonly #clients = new Map<string | number, ExternalClient>()
+  readonly #peers = new Map<number, PeerCaller>()
+  readonly #running = new Set<SimulatedCall>()
   /** The machines whose schedules depend on their load. */
   readonly #watching = new Set<Machine>()
   /** The number of real calls that each simulated call represents. */
@@ -107,50 +60,39 @@ export class Clients {
   /** The peers that run the service, or undefined if all do. */
   readonly #hosts: readonly number[] | undefined
   #due = 0
-  #answered = 0
-  #simulationMs = 0
   #measuredMs = 0
 
-  constructor(fleet: Fleet, random: Generator) {
-    const { calls, lineages, peers } = fleet.scenario
+  constructor(fleet: Fleet, links: Links, random: Generator) {
+    const { kernel, scenario } = fleet
+    const { calls, lineages, peers } = scenario
     const highest = calls.perSecond * Math.max(...(calls.overDay ?? [[0, 1]]).map(([, factor]) => factor))
     this.#fleet = fleet
     this.#options = calls
     this.#random = random
     this.#object = objectName(lineages[0]!)
-    this.#served = new Int32Array(peers)
-    this.#wanted = new Int32Array(highest > 0 ? peers : 0)
+    this.#methods = listMethods(scenario, this.#object)
     this.#weight = Math.max(1, Math.ceil(highest / MOST_SIMULATED))
     this.#ticksPerSecond = highest / this.#weight
-    this.#hosts = listServiceHosts(fleet.scenario)
-    this.load = new Load(
-      { ...fleet.scenario, peers: this.#hosts?.length ?? peers },
-      fleet.downtime.called,
-      () => fleet.kernel.now
-    )
+    this.#hosts = listServiceHosts(scenario)
+    this.#counts = new CallCounts(this.#weight)
+    this.load = new Load({ ...scenario, peers: this.#hosts?.length ?? peers }, fleet.downtime.called, () => kernel.now)
+    this.#network = describeNetwork(fleet, links, random)
+    this.#context = {
+      fleet,
+      callees: new Callees(fleet, this.#object, this.load, random),
+      onEnd: (call) => {
+        this.#running.delete(call)
+        this.#counts.onEnd(call, kernel.now - call.begunAtMs)
+      }
+    }
     if (highest > 0) this.#scheduleNext()
   }
 
-  /** Handles a call event. The payload is the call to resume, or undefined for a tick that may start a new call. */
-  act(payload: unknown): void {
-    if (payload !== undefined) return this.#try(payload as Call)
-    this.#scheduleNext()
-    this.#due += this.load.fleetAt(this.#fleet.kernel.now) / this.#weight / this.#ticksPerSecond
-    if (this.#due < 1 - 1e-9) return
-    this.#due -= 1
-    const call = this.#options.from === 'clients' ? this.#callFromOutside() : this.#callOfPeer()
-    if (call === undefined) return
-    if (this.#options.isUnversioned === true) call.version = ANY_VERSION
-    this.counts.calls += this.#weight
-    this.#try(call)
-  }
-
-  onServing(node: number, object: string, version: number): void {
-    if (object === this.#object) this.#served[node] = version
-  }
-  /** @param object the object that stopped, or undefined if all of the peer's objects stopped */
-  onStopped(node: number, object: string | undefined): void {
-    if (object === undefined || object === this.#object) this.#served[node] = 0
+  /** Called when a machine's objects or its process have changed. */
+  onChange(node: number): void {
+    this.#context.callees.onChange(node)
+    // A caller would keep the whole state of its peer in memory.
+    if (this.#peers.get(node)?.isRunning === false) this.#peers.delete(node)
   }
 
   /** Called when a schedule on the machine starts or stops depending on its load. */
@@ -173,178 +115,122 @@ export class Clients {
 
   /** Returns the running totals for the time series. */
   totals(): Pick<Point, 'calls' | 'failed' | 'finished' | 'disallowed' | 'past' | 'future'> {
-    const { calls, failed, disallowed, past, future } = this.counts
-    return { calls, failed, finished: this.#answered + failed + disallowed, disallowed, past, future }
+    const { calls, failed, disallowed, past, future } = this.#counts.totals
+    return { calls, failed, finished: this.#counts.finished, disallowed, past, future }
   }
 
   /** Checks that every call has succeeded or failed by its deadline (M44). Returns a description of the problem, if any. */
   unfinished(): string | undefined {
-    const { calls, failed, disallowed } = this.counts
+    const { totals, finished } = this.#counts
     const { now } = this.#fleet.kernel
-    for (const { version, begunAt } of this.#waiting)
-      if (now - begunAt > this.#options.deadlineMs)
-        return `a call at version ${version} that started at ${begunAt} ms has neither succeeded nor failed`
-    const finished = this.#answered + failed + disallowed
-    return finished + this.#waiting.size * this.#weight === calls
+    for (const { plan, begunAtMs } of this.#running)
+      if (now - begunAtMs > this.#options.deadlineMs + 1)
+        return `a call at version ${plan.version} that started at ${begunAtMs} ms has neither succeeded nor failed`
+    return finished + this.#running.size * this.#weight === totals.calls
       ? undefined
-      : `${calls} calls were made, but ${finished} have finished and ${this.#waiting.size} are waiting`
+      : `${totals.calls} calls were made, but ${finished} have finished and ${this.#running.size} are waiting`
   }
 
   end(): Availability {
-    const answered = this.counts.calls - this.counts.failed - this.counts.disallowed
-    this.counts.simulationMs = roundTo(this.#simulationMs / Math.max(1, answered), 3)
-    return this.counts
-  }
-
-  #pickHost(): number {
-    return this.#hosts === undefined ? this.#random.below(this.#served.length) : this.#random.pick(this.#hosts)
+    return this.#counts.end()
   }
 
   #scheduleNext(): void {
-    this.#fleet.kernel.after(1000 / this.#ticksPerSecond, EventKind.call, 0, 1)
+    this.#fleet.kernel.after(1000 / this.#ticksPerSecond, EventKind.call, 0, 1, this.#tick)
   }
 
-  /**
-   * Creates a call from an external client. Clients upgrade at the same pace as the peers, so the call uses the version that a
-   * random peer most recently served, even if that peer is now down.
-   */
-  #callFromOutside(): Call | undefined {
-    const { kernel, downtime, measures } = this.#fleet
-    const callee = this.#pickHost()
+  readonly #tick = (): void => {
+    this.#scheduleNext()
+    this.#due += this.load.fleetAt(this.#fleet.kernel.now) / this.#weight / this.#ticksPerSecond
+    if (this.#due < 1 - 1e-9) return
+    this.#due -= 1
+    const machine = this.#fleet.machines[this.#pickHost()]!
+    if (this.#options.from === 'clients') this.#callFromOutside(machine)
+    else this.#callFromPeer(machine)
+  }
+
+  #pickHost(): number {
+    return this.#hosts === undefined ? this.#random.below(this.#fleet.scenario.peers) : this.#random.pick(this.#hosts)
+  }
+
+  /** Clients upgrade at the same pace as the peers, so the call uses the version that a random peer has most recently served. */
+  #callFromOutside(host: Machine): void {
+    const { downtime, measures } = this.#fleet
     const other = this.#pickHost()
-    if (!downtime.isMember(callee)) return undefined
-    const version = this.#options.version ?? measures.servedLast(downtime.isMember(other) ? other : callee)
-    return { version, caller: OUTSIDE, callee, begunAt: kernel.now, isAccepted: false }
+    if (!downtime.isMember(host.index)) return
+    const isPaced = this.#options.isUnversioned !== true && downtime.isMember(other)
+    const client = this.#clientOf(host)
+    this.#begin(client, this.#options.version ?? measures.servedLast(isPaced ? other : host.index), client.to)
   }
 
-  #callOfPeer(): Call | undefined {
-    const { machines, kernel, world } = this.#fleet
-    const caller = this.#pickHost()
-    const callee = this.#pickHost()
-    const version = this.#served[caller]!
-    // The caller must be serving. The callee must have started, must not have departed, and must be within its online hours.
-    const { process, departed, isSwitchedOff } = machines[callee]!
-    if (version === 0 || process === 0 || departed || isSwitchedOff) return undefined
-    const declared = world.entries[version - 1]?.manifest.classes[0]?.interface.calls[this.#object]
-    return { version: declared ?? version, caller, callee, begunAt: kernel.now, isAccepted: false }
+  /** Each service has a client, which is configured with its members. A service without groups has several, with three peers each. */
+  #clientOf({ index, id, group }: Machine): ExternalClient {
+    const { scenario, machines } = this.#fleet
+    const to = this.#targetOf(id, group < 0 ? null : groupName(group), true)
+    const key = to === 'any' ? index % MOST_ROAMING : 'peer' in to ? to.peer : to.group
+    const known = this.#clients.get(key)
+    if (known !== undefined) return known
+    const seeds = to === 'any' ? this.#listHostsFrom(index) : [index]
+    if (to !== 'any' && 'group' in to) seeds.push(...otherMembers(scenario, index))
+    const client = new ExternalClient(this.#network, machines, seeds, to)
+    this.#clients.set(key, client)
+    return client
   }
 
-  #try(call: Call): void {
-    if (call.isAccepted) return this.#finish(call, 'answered')
-    const { kernel, downtime } = this.#fleet
-    const outcome = this.#call(call)
-    const leftMs = this.#options.deadlineMs - (kernel.now - call.begunAt)
-    if (outcome === 'unavailable' && RETRY_MS <= leftMs) return this.#wait(call, RETRY_MS)
-    if (outcome !== 'answered') return this.#finish(call, outcome)
-    const waitMs = this.load.waitOf(downtime.serviceOf(call.callee), this.#random.fraction())
-    if (waitMs > leftMs) {
-      this.counts.refused += this.#weight
-      this.#finish(call, 'unavailable')
-    } else if (waitMs > 0) {
-      call.isAccepted = true
-      this.#wait(call, waitMs)
-    } else this.#finish(call, outcome)
+  #listHostsFrom(first: number): number[] {
+    const hosts = this.#hosts ?? [...this.#fleet.machines.keys()]
+    const at = hosts.indexOf(first)
+    return [0, 1, 2].map((step) => hosts[(at + step) % hosts.length]!)
   }
 
-  #wait(call: Call, delayMs: number): void {
-    this.#waiting.add(call)
-    this.#fleet.kernel.after(delayMs, EventKind.call, 0, 1, call)
+  /** A serving peer calls one of the hosts in its view, at the version that its code was written for. */
+  #callFromPeer(machine: Machine): void {
+    const version = machine.host.servedVersion(this.#object)
+    const queries = queriesOf(machine)
+    const hosts = queries === undefined || version === 0 ? [] : findHosts(queries, this.#object)
+    if (hosts.length === 0) return
+    const caller = this.#peers.get(machine.index) ?? new PeerCaller(this.#network, machine, queries!)
+    this.#peers.set(machine.index, caller)
+    caller.connections.closeIdle()
+    const { peer, group } = this.#random.pick(hosts)
+    const declared = this.#fleet.world.entries[version - 1]?.manifest.classes[0]?.interface.calls[this.#object]
+    this.#begin(caller, declared ?? version, this.#targetOf(peer, group, false))
   }
 
-  #finish(call: Call, outcome: Outcome): void {
-    const passedMs = this.#fleet.kernel.now - call.begunAt
-    if (this.#waiting.size > 0) this.#waiting.delete(call)
-    this.counts.longestMs = Math.max(this.counts.longestMs, Math.round(passedMs))
-    if (outcome === 'disallowed') this.counts.disallowed += this.#weight
-    else if (outcome === 'unavailable') this.counts.failed += this.#weight
-    else {
-      this.#answered += this.#weight
-      if (passedMs > 0) this.counts.waited += this.#weight
-      if (call.adapter === undefined) return
-      this.counts.simulated += this.#weight
-      this.counts[call.adapter.kind] += this.#weight
-      this.#simulationMs += call.adapter.costMs * this.#weight
-    }
+  /** @param roams whether a call to a peer without a group goes to any peer, unless the scenario decides that */
+  #targetOf(peer: string, group: string | null, roams: boolean): Target {
+    const { failover = roams || group !== null } = this.#options
+    if (!failover) return { peer }
+    return group === null ? 'any' : { group }
   }
 
-  #call(call: Call): Outcome {
-    const { caller, callee, version } = call
-    const { failover } = this.#options
-    if (failover === false) return this.#callAt(call, callee)
-    const triesAnyPeer = failover === true && this.#fleet.scenario.groupSize === 0
-    const choosesPeer = caller === OUTSIDE || triesAnyPeer
-    // An external client knows which versions the peers serve, and prefers peers that serve its own version.
-    const isFirst = !choosesPeer || this.#fits(callee, version)
-    const first = isFirst ? this.#callAt(call, callee) : 'unavailable'
-    if (first !== 'unavailable') return first
-    for (const node of isFirst ? otherMembers(this.#fleet.scenario, callee) : this.#fittingFirst(callee, version)) {
-      const outcome = this.#callAt(call, node)
-      if (outcome === 'unavailable') continue
-      if (node !== callee) this.counts.elsewhere += this.#weight
-      return outcome
-    }
-    return 'unavailable'
+  #begin(caller: Caller, version: number, to: Target): void {
+    const [method, declaration] = this.#random.pick(this.#methods)
+    const plan = { class: this.#object, version, method, declaration, timeoutMs: this.#options.deadlineMs }
+    const call = new SimulatedCall(this.#context, caller, plan, to)
+    this.#counts.onBegin()
+    this.#running.add(call)
+    call.proceed()
   }
+}
 
-  /**
-   * Returns the peers to try when the callee does not serve the version. If there is a replica that serves the version, that
-   * replica comes first. In a fleet without groups, every peer is a replica.
-   */
-  #fittingFirst(callee: number, version: number): number[] {
-    const { machines } = this.#fleet
-    const others = otherMembers(this.#fleet.scenario, callee)
-    if (machines[callee]!.group < 0) for (let tried = 1; tried < TRIED; tried++) others.push(this.#pickHost())
-    const fitting = others.findIndex((node) => this.#fits(node, version))
-    return fitting < 0 ? [callee, ...others] : [others[fitting]!, callee, ...others.toSpliced(fitting, 1)]
-  }
+/** Returns the methods in the last upgrade file, or else the one mutator of a simulated class. */
+function listMethods({ actions, calls }: Scenario, object: string): [string, MethodDeclaration][] {
+  const file = actions.filter(isUpgrade).findLast((one) => one.file !== undefined)?.file
+  const declared = Object.entries(file?.classes[object]?.upgrade.interface.methods ?? {})
+  const methods: typeof declared = declared.length > 0 ? declared : [[METHOD, { kind: 'mutator' }]]
+  const { idempotent } = calls
+  return idempotent === undefined ? methods : methods.map(([name]) => [name, { kind: 'mutator', idempotent }])
+}
 
-  #fits(node: number, version: number): boolean {
-    const { machines, downtime } = this.#fleet
-    const current = this.#served[node]!
-    if (current === 0 || !downtime.isReachable(node)) return false
-    if (version === ANY_VERSION) return true
-    return current === version || hosts(machines[node]!.host.links(this.#object)!, version)
-  }
-
-  #callAt(call: Call, callee: number): Outcome {
-    const { caller, version } = call
-    if (caller !== callee && !this.#isDelivered(caller, callee)) return 'unavailable'
-    const current = this.#served[callee]!
-    if (current === 0) return 'unavailable'
-    if (current === version || version === ANY_VERSION) return 'answered'
-    const machine = this.#fleet.machines[callee]!
-    if (!hosts(machine.host.links(this.#object)!, version)) {
-      if (version > current) this.#wantVersion(machine, version)
-      return 'unavailable'
-    }
-    if (version > current) return this.#simulate(call, 'future', current + 1)
-    // A subtype serves the version before it without an adapter.
-    for (let older = version; older < current; older++) {
-      const { past } = this.#fleet.world.entries[older]?.manifest.classes[0] ?? {}
-      if (past !== 'subtype') return this.#simulate(call, 'past', older + 1)
-    }
-    return 'answered'
-  }
-
-  /** Returns whether both the request and its response are delivered. */
-  #isDelivered(caller: number, callee: number): boolean {
-    const { network, downtime } = this.#fleet
-    const { loss } = network.options
-    const reaches = caller === OUTSIDE ? downtime.isReachable(callee) : network.reaches(caller, callee)
-    return reaches && !this.#random.chance(loss * (2 - loss))
-  }
-
-  /** @param upgrade the version whose upgrade contains the simulation object */
-  #simulate(call: Call, kind: 'past' | 'future', upgrade: number): Outcome {
-    const simulation = this.#fleet.world.efforts.get(upgrade)?.simulation
-    if (this.#random.chance(simulation?.disallows ?? 0)) return 'disallowed'
-    call.adapter = { kind, costMs: simulation?.costMs ?? 0 }
-    return 'answered'
-  }
-
-  #wantVersion(machine: Machine, version: number): void {
-    if (this.#wanted[machine.index]! >= version) return
-    this.#wanted[machine.index] = version
-    machine.step({ type: 'wanted', object: this.#object, version })
+function describeNetwork(fleet: Fleet, links: Links, random: Generator): CallNetwork {
+  const { kernel, network, machines, downtime, scenario } = fleet
+  const isExternal = scenario.calls.from === 'clients'
+  return {
+    ...{ kernel, network, links, random },
+    processOf: (node) => machines[node]!.process,
+    reaches: (caller, callee) =>
+      isExternal ? machines[callee]!.up && downtime.isReachable(callee) : network.reaches(caller, callee),
+    lostAtMs: (callee) => Math.max(machines[callee]!.crashedAtMs, downtime.partitions.at(-1)?.atMs ?? 0)
   }
 }

@@ -353,6 +353,7 @@ export class Operator {
     if (action.migrateOnce !== undefined) this.#fleet.migrations!.prepare(action.migrateOnce, schedule.when)
     const entry = world.makeEntry({
       ...request,
+      effort,
       schedule: atVersion(schedule, world.entries.length + 1),
       lineages: scenario.lineages,
       replaces: this.#replacedBy(action),

@@ -15,6 +15,21 @@ import type { RequestOptions } from '../scenario.ts'
 /** The sigma of the log-normal latency distribution. With this value, the p99 is about three times the median. */
 const LATENCY_SIGMA = 0.5
 
+/** Returns how often a version fails its calls at a time, and how long it works on each. @param luck a factor for its own failures */
+export function describeService(
+  options: RequestOptions | undefined,
+  world: SigningWorld,
+  version: number,
+  now: number,
+  luck = 1
+): { failureRate: number; medianMs: number } {
+  const outage = options?.outages.find(({ atMs, forMs }) => now >= atMs && now < atMs + forMs)
+  return {
+    failureRate: Math.min(1, (world.errors.get(version) ?? 0) * luck + (outage?.errors ?? 0)),
+    medianMs: (options?.latencyMs ?? 0) * (world.slowdowns.get(version) ?? 1) * (outage?.slowdown ?? 1)
+  }
+}
+
 export class Requests {
   readonly #options: RequestOptions
   readonly #kernel: Kernel
@@ -37,13 +52,10 @@ export class Requests {
   }
 
   #drawWindow(version: number): CallWindow {
-    const { perSecond, latencyMs, noise, outages } = this.#options
-    const { now } = this.#kernel
-    const outage = outages.find(({ atMs, forMs }) => now >= atMs && now < atMs + forMs)
+    const { perSecond, noise } = this.#options
     // The mean of the random factor is 1, so the `noise` setting does not change a version's failure rate in the long run.
-    const own = (this.#world.errors.get(version) ?? 0) * this.#logNormal(noise) * Math.exp(-(noise ** 2) / 2)
-    const failureRate = Math.min(1, own + (outage?.errors ?? 0))
-    const medianMs = latencyMs * (this.#world.slowdowns.get(version) ?? 1) * (outage?.slowdown ?? 1)
+    const luck = this.#logNormal(noise) * Math.exp(-(noise ** 2) / 2)
+    const { failureRate, medianMs } = describeService(this.#options, this.#world, version, this.#kernel.now, luck)
     const window = new CallWindow()
     for (let atMs = this.#gapMs(perSecond); atMs < WINDOW_MS; atMs += this.#gapMs(perSecond))
       window.count(this.#random.chance(failureRate), medianMs * this.#logNormal(LATENCY_SIGMA))

@@ -41,7 +41,8 @@ import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { ByzantinePeers } from './byzantine.ts'
-import { type Availability, Clients } from './clients.ts'
+import type { Availability } from './call-counts.ts'
+import { Clients } from './clients.ts'
 import { Clusters } from './clusters.ts'
 import { CHECK_MS, Convergence, type Halt } from './convergence.ts'
 import { Downtime, type MostDown, type Partition, type ServedTime } from './downtime.ts'
@@ -284,7 +285,7 @@ export class Simulator implements Fleet {
     this.#makeMachines(context)
     if (scenario.start === 'formed')
       this.warmStart = new WarmStart(this, this.operator, context, new Generator(seed, 11))
-    this.clients = new Clients(this, new Generator(seed, 8))
+    this.clients = new Clients(this, this.links, new Generator(seed, 8))
     this.presence = new Presence(scenario, kernel)
     if (scenario.faults.some(({ what }) => what === 'restart' || what === 'maintain')) this.turns = new Turns(this)
     this.measures.begin()
@@ -391,7 +392,7 @@ export class Simulator implements Fleet {
       case EventKind.flow:
         return (kernel.payload as () => void)()
       case EventKind.call:
-        return about === 0 ? this.#write() : this.clients.act(kernel.payload)
+        return about === 0 ? this.#write() : (kernel.payload as () => void)()
       case EventKind.form:
         this.warmStart?.form(() => this.#options.watchForming?.())
         this.warmStart = undefined
@@ -534,9 +535,12 @@ export class Simulator implements Fleet {
       onUnpacked: (node, bundle) => {
         if (world.bundles.get(bundle)?.version === operator.lastVersion) measures.onReached(node, 'fetched')
       },
-      onShown: (node, objects) => measures.onShown(node, objects),
+      onShown: (node, objects) => {
+        this.clients.onChange(node)
+        measures.onShown(node, objects)
+      },
       onStopped: (node, object) => {
-        this.clients.onStopped(node, object)
+        this.clients.onChange(node)
         clusters?.onStopped(node, object)
         if (this.machines[node]!.isSwitchedOff) downtime.onSwitchedOff(node)
         else downtime.onStopped(node, object)
@@ -549,7 +553,7 @@ export class Simulator implements Fleet {
         const bit = 1 << scenario.lineages.indexOf(lineageOfObject(object))
         if (hosted !== undefined && (hosted[node]! & bit) === 0) return
         downtime.onServing(node, object)
-        this.clients.onServing(node, object, version)
+        this.clients.onChange(node)
         measures.onServing(node, version)
         this.checkers.history.onServing(node, version)
         if (version !== operator.lastVersion) return

@@ -28,7 +28,7 @@ export const EventKind = {
   completion: 9,
   fault: 10,
   operator: 11,
-  /** A client writes, or one peer calls another. */
+  /** A client writes, or a call takes a step. The payload of a step is the function to call. */
   call: 12,
   /** A machine is switched on. */
   restart: 13,

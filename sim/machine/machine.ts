@@ -110,6 +110,8 @@ export class Machine implements ObservedMachine, HostContext {
   readonly group: number
   /** The number of the current process. Completions that belong to an earlier process are dropped. */
   process = 0
+  /** The virtual time at which the last process exited. */
+  crashedAtMs = 0
   /** Whether the machine is permanently gone. */
   departed = false
   /** Whether the machine is outside its online hours. If so, nothing can start it before its next session. */
@@ -486,6 +488,7 @@ export class Machine implements ObservedMachine, HostContext {
     if (!this.up) return
     this.#timedAtStop = Object.keys(this.objects).filter((object) => this.isWaitTimed(object))
     this.peer = undefined
+    this.crashedAtMs = Math.floor(this.#context.kernel.now)
     this.#context.onStopped(this.index, undefined)
     // A machine that is down does not count as waiting.
     this.#context.onShown(this.index, NO_OBJECTS)

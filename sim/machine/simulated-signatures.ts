@@ -24,7 +24,7 @@ import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { decodeVersion, type VersionFacts } from '../../src/upgrade/version-facts.ts'
-import { hash53, hash64, hashFraction, objectName, objectOfClass } from '../names.ts'
+import { hash53, hash64, hashFraction, METHOD, objectName, objectOfClass } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
 import {
@@ -41,6 +41,8 @@ import { drawPieceLengths } from './piece-lengths.ts'
 
 /** What a real annex has in addition: its signature, a longer peer id, the peer's name, and the commit of its release. */
 const ANNEX_ENVELOPE_BYTES = 150
+
+const STATELESS: ClassUpgrade['interface'] = { methods: { [METHOD]: { kind: 'mutator', stateless: true } }, calls: {} }
 
 export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
 
@@ -527,7 +529,8 @@ export class SigningWorld {
     const to = from === null ? object : `${lineage}v${version}`
     const { repeats } = request
     const made = { methods: {}, calls: {} }
-    const simulation = (path: string) => ({ module: path, interface: made, intercepts: [] })
+    const adapted = request.effort?.simulation?.isStateless === true ? STATELESS : made
+    const simulation = (path: string) => ({ module: path, interface: adapted, intercepts: [] })
     return {
       from,
       to,

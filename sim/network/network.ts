@@ -66,6 +66,10 @@ export class Network implements GossipTransport {
     this.#slownessMs[node] = delayMs
   }
 
+  slownessMs(node: number): number {
+    return this.#slownessMs[node]!
+  }
+
   neighbours(node: number): number[] {
     return this.#neighbours.nodesOf(node)
   }
@@ -278,13 +282,14 @@ export class Network implements GossipTransport {
     this.#connections.shut(id)
     for (const end of [2 * id, 2 * id + 1]) {
       this.#connections.cut(end)
-      this.#kernel.after(this.#detectionMs(), EventKind.disconnected, this.#connections.nodeAt(end), id)
+      this.#kernel.after(this.drawDetectionMs(), EventKind.disconnected, this.#connections.nodeAt(end), id)
     }
   }
 
-  #detectionMs(): number {
+  /** Returns how long one end takes to notice that its connection has broken. */
+  drawDetectionMs(random = this.#random): number {
     const { detectionMs, detectionMaxMs } = this.options
-    return detectionMs + this.#random.fraction() * (detectionMaxMs - detectionMs)
+    return detectionMs + random.fraction() * (detectionMaxMs - detectionMs)
   }
 
   /** Handles the exit of a node's process. Messages that it has sent still arrive, but messages in flight to it are lost. */
@@ -294,7 +299,7 @@ export class Network implements GossipTransport {
       const other = this.#connections.otherAt(end)
       this.#connections.cut(end)
       this.#connections.tell(end, GONE)
-      if (this.#connections.isOpen(id)) this.#kernel.after(this.#detectionMs(), EventKind.disconnected, other, id)
+      if (this.#connections.isOpen(id)) this.#kernel.after(this.drawDetectionMs(), EventKind.disconnected, other, id)
       this.#connections.shut(id)
     }
     this.#neighbours.clear(node)

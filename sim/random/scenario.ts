@@ -7,7 +7,15 @@ import { Generator } from '../../src/prng.ts'
 import type { Condition, Constraint } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { indexAt, sum } from '../numbers.ts'
-import { type Action, type Fault, immediateSchedule, rollingSchedule, type Scenario, scenario } from '../scenario.ts'
+import {
+  type Action,
+  type CallOptions,
+  type Fault,
+  immediateSchedule,
+  rollingSchedule,
+  type Scenario,
+  scenario
+} from '../scenario.ts'
 import { addCode, withOwnTurns } from './custom-functions.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { withIndependentHosts } from './independent-hosts.ts'
@@ -51,6 +59,7 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
 /** Draws a scenario in which every upgrade needs a permit. */
 export function drawGroupScenario(seed: number, peers?: number): RandomScenario {
   const drawn = drawWithoutTurns(seed, peers)
+  declareStateless(new Generator(seed, 45), drawn.scenario.actions)
   return { ...drawn, scenario: withTurns(drawn.scenario) }
 }
 
@@ -129,11 +138,21 @@ function drawWithoutTurns(seed: number, peers?: number): RandomScenario {
       },
       actions,
       faults: [...faults, { atMs: untilMs, what: 'stop' }],
-      calls: { perSecond: new Generator(seed, 37).pick([0, 1, 4]), deadlineMs: 5000 },
+      calls: drawCalls(new Generator(seed, 37)),
       // A peer with a small view receives records every half hour. It may need several records in sequence, and each can take
       // up to an hour to arrive.
       durationMs: untilMs + 4 * 3_600_000
     })
+  }
+}
+
+function drawCalls(random: Generator): CallOptions {
+  const perSecond = random.pick([0, 1, 4])
+  return {
+    perSecond,
+    deadlineMs: 5000,
+    from: random.pick(['fleet', 'fleet', 'clients']),
+    idempotent: random.chance(0.3)
   }
 }
 
@@ -228,6 +247,12 @@ function startFutures(random: Generator, actions: Action[]): void {
       { kind: 'canary', share: { count: random.between(1, 4) }, soakMs: random.below(10_000) }
     ])
   }
+}
+
+/** Lets calling peers run the simulation objects of some upgrades. */
+function declareStateless(random: Generator, actions: Action[]): void {
+  for (const action of laterUpgrades(actions))
+    if (random.chance(0.5)) action.effort = { simulation: { costMs: 1, disallows: 0, isStateless: true } }
 }
 
 /** Adds further constraints to some upgrades. Each is eventually satisfied, or causes a wait that the convergence check accepts (M18). */

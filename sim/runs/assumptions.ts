@@ -37,7 +37,7 @@ const CALLERS: Record<Callers['from'], Record<Callers['failover'], string>> = {
   fleet: {
     none: 'peers call each other, and only the called peer can serve a call',
     group: 'peers call each other, and any member of the called group can serve a call',
-    fleet: 'peers call each other, and any peer can serve a call'
+    fleet: 'any peer can serve a call, so each peer serves its own while it can'
   }
 }
 
@@ -46,7 +46,7 @@ export const describeCallers = ({ from, failover }: Callers): string =>
 
 export function listAssumptions(scenario: Scenario): string[] {
   const { perSecond, deadlineMs } = scenario.calls
-  const waiting = `a call waits for up to ${formatElapsed(deadlineMs)}, so a shorter outage fails none (calls.deadline)`
+  const waiting = `a call that was not executed is retried for up to ${formatElapsed(deadlineMs)} (calls.deadline)`
   const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
   if (perSecond > 0 && scenario.lineages.length > 1) found.push(`all calls go to ${scenario.lineages[0]}`)
   if (scenario.faults.some(({ what }) => what === 'crash'))

@@ -11,7 +11,13 @@ const SCREEN_COLUMNS = 120
 const DECISIVE = ['load.aboveMs', 'rollout.bytesPerPeer', 'cost']
 const DOWNLOAD = ['fetched.max', 'download.serverMs', 'download.swarmMs']
 /** Without these, the most reckless variant would look like the best one. */
-const RISKS = ['upgraded.peers', 'availability.served.time', 'availability.served.calls', 'badVersion.tried']
+const RISKS = [
+  'upgraded.peers',
+  'availability.served.time',
+  'availability.served.calls',
+  'availability.failed',
+  'badVersion.tried'
+]
 
 /** @param chosen the measures of `--plot` @param isDetailed whether to show every measure */
 export function formatComparison(outcomes: readonly Outcome[], chosen: readonly string[], isDetailed: boolean): string {

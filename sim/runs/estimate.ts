@@ -50,7 +50,7 @@ const CACHED_TRANSFERS = 400
 const TRANSFER_EXPONENT = 0.25
 const MAX_FACTOR = 1.7
 /** The CPU time of a call and of a client write, in microseconds. */
-const CALL_US = 4
+const CALL_US = 12
 const WRITE_US = 3
 /**
  * The CPU time of an event in microseconds. Above `CACHED_PEERS` peers, cache misses make it grow with the fleet size to the

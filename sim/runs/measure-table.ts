@@ -26,6 +26,7 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['upgraded.max', 'Time until the last had upgraded', formatElapsed],
     ['availability.served.time', 'Service uptime', formatPercent],
     ['availability.served.calls', 'Successful calls', formatPercent],
+    ['availability.failed', 'Failed calls', calls],
     ['adapters.past', 'Calls through past adapters', formatPercent],
     ['adapters.future', 'Calls through future adapters', formatPercent],
     ['availability.longestOutageMs', 'Longest outage', formatElapsed],
@@ -55,13 +56,19 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
   ],
   Service: [
     ['availability.calls', 'All calls', calls],
-    ['availability.failed', 'Failed calls', calls],
+    ['availability.unknown', 'Failed with an unknown outcome', calls],
     ['availability.refused', 'Refused because of overload', calls],
     ['availability.disallowed', 'Disallowed by an adapter', calls],
     ['availability.simulated', 'Served by an adapter', calls],
     ['availability.past', 'Served by a past adapter', calls],
     ['availability.future', 'Served by a future adapter', calls],
+    ['availability.onCaller', "Served by an adapter on the caller's peer", calls],
+    ['availability.retried', 'Retried calls', calls],
+    ['availability.retries', 'Retries', counting('attempt')],
     ['availability.waited', 'Calls that had to wait', calls],
+    ['availability.latency.p50Ms', 'Median latency of a call', formatElapsed],
+    ['availability.latency.p95Ms', '95th percentile of the latency', formatElapsed],
+    ['availability.latency.p99Ms', '99th percentile of the latency', formatElapsed],
     ['availability.longestMs', 'Longest call', formatElapsed],
     ['mostDown.ofGroup', 'Most down at once in one group', peers],
     ['availability.groupDownMax', 'Most upgrading at once in one group', peers],
@@ -83,6 +90,9 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['census.rmsError', 'Error of the census when the run ended', formatPercent]
   ]
 }
+
+/** Without any calls, these would look like a perfect result. */
+const CALL_RESULTS = ['availability.served.calls', 'availability.failed']
 
 /** Returns a measure's name for readers, and what it counts. */
 export function nameMeasure(measure: string): { name: string; unit: string } {
@@ -125,7 +135,7 @@ function formatSpread(
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
   if (isDownloadUntimed && measure.startsWith('fetched.')) return undefined
-  if (measure === 'availability.served.calls' && measures['availability.calls']?.most === 0) return undefined
+  if (CALL_RESULTS.includes(measure) && measures['availability.calls']?.most === 0) return undefined
   const [median, least, most] = [spread.median, spread.least, spread.most].map((value) =>
     value === NEVER ? 'never' : format(value)
   )

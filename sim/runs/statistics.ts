@@ -99,7 +99,14 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'stayedUp.informedMs': stayedUpTime('informed'),
   'stayedUp.upgradedMs': stayedUpTime('upgraded'),
   'download.serverMs': ({ download }) => download?.serverMs ?? Number.NaN,
-  'download.swarmMs': ({ download }) => download?.swarmMs ?? Number.NaN
+  'download.swarmMs': ({ download }) => download?.swarmMs ?? Number.NaN,
+  'availability.latency.p50Ms': ({ availability }) => availability.latency?.p50Ms ?? Number.NaN,
+  'availability.latency.p95Ms': ({ availability }) => availability.latency?.p95Ms ?? Number.NaN,
+  'availability.latency.p99Ms': ({ availability }) => availability.latency?.p99Ms ?? Number.NaN,
+  'availability.retried': (one) => one.availability.retried,
+  'availability.retries': (one) => one.availability.retries,
+  'availability.unknown': (one) => one.availability.unknown,
+  'availability.onCaller': (one) => one.availability.onCaller
 }
 
 export const isAdapterShare = (measure: string): boolean => measure.startsWith('adapters.')

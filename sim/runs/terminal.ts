@@ -73,6 +73,7 @@ export function formatFigures(outcome: Outcome): string[] {
     ...describeOrigins(outcome),
     ...describeBundle(outcome),
     ...describeService(outcome),
+    ...describeRouting(outcome),
     ...describeAdapters(outcome)
   ]
 }
@@ -230,10 +231,18 @@ function describePartitions({ partitions = [], peers: all }: Outcome): string[] 
   return more === 0 ? lines : [...lines, `  and ${formatCount(more, 'more partition')}`]
 }
 
-function describeAdapters({ availability: { calls, past, future } }: Outcome): string[] {
+function describeRouting({ availability: { latency, retried, retries, unknown } }: Outcome): string[] {
+  if (latency === undefined) return []
+  const times = `half took up to ${formatElapsed(latency.p50Ms)}, and 99% up to ${formatElapsed(latency.p99Ms)}`
+  const again = retried === 0 ? 'none was retried' : `${retried} needed ${formatCount(retries, 'more attempt')}`
+  return [`  calls: ${times}; ${again}${unknown === 0 ? '' : `; ${unknown} failed with an unknown outcome`}`]
+}
+
+function describeAdapters({ availability: { calls, past, future, onCaller } }: Outcome): string[] {
   if (past + future === 0) return []
+  const placed = onCaller === 0 ? '' : `; for ${formatCount(onCaller, 'call')}, the adapter ran on the caller's peer`
   return [
-    `  adapters: past adapters served ${formatPercent(past / calls)} of the calls, and future adapters ${formatPercent(future / calls)}`
+    `  adapters: past adapters served ${formatPercent(past / calls)} of the calls, and future adapters ${formatPercent(future / calls)}${placed}`
   ]
 }
 

@@ -366,7 +366,9 @@ function effortOf({ transform, fails, simulation }: DocumentUpgrade, { rehearsal
       ...(rehearsal === undefined ? {} : { prove: around(rehearsal.proveMs) })
     },
     ...(fails === undefined ? {} : { fails }),
-    ...(simulation === undefined ? {} : { simulation: { costMs: simulation.cost, disallows: simulation.disallows } })
+    ...(simulation && {
+      simulation: { costMs: simulation.cost, disallows: simulation.disallows, isStateless: simulation.stateless }
+    })
   }
 }
 

@@ -122,7 +122,11 @@ export const upgradeSchema = fields({
   broken: z.boolean().default(false),
   errors: share.optional(),
   slowdown: z.number().positive().max(10_000).optional(),
-  simulation: fields({ cost: duration.default(0), disallows: share.default(0) }).optional(),
+  simulation: fields({
+    cost: duration.default(0),
+    disallows: share.default(0),
+    stateless: z.boolean().default(false)
+  }).optional(),
   replaces: version.optional(),
   server: fields({
     finish: z.boolean().default(false),
@@ -374,6 +378,7 @@ const callsSchema = fields({
   failover: z
     .boolean('expected true if another peer can serve a call, or false if each client stays with its host')
     .optional(),
+  idempotent: z.boolean().optional(),
   version: version.optional(),
   overDay: z
     .record(

@@ -133,6 +133,7 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'upgrades[].slowdown': 'The factor by which this version slows requests down.',
     'upgrades[].simulation': 'How the adapters affect calls.',
     'upgrades[].simulation.cost': 'The time that an adapter adds to a call.',
+    'upgrades[].simulation.stateless': 'Whether a calling peer may run the adapter. An upgrade file says that itself.',
     'upgrades[].simulation.disallows': 'The share of calls that an adapter rejects.',
     'upgrades[].replaces': 'The version that this one replaces, as a rollback or a correction does.',
     'upgrades[].server': 'The [recipe](server-recipes.md) and the defects of this version. It needs `servers`.',
@@ -210,6 +211,8 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'calls.deadline': 'How long a call waits before it fails.',
     'calls.from': 'Whether external clients call, or the peers that are serving.',
     'calls.failover': 'Whether another peer can serve a call. The default depends on the service.',
+    'calls.idempotent':
+      'Whether a call is retried after its connection broke. The default is no, or what an upgrade file declares.',
     'calls.version': 'Pins all clients to one version.',
     'calls.overDay':
       'Factors for the load by time of day, as in `{ "08:00": 0.5, "12:00": 2 }`. They are interpolated linearly.',

@@ -11,6 +11,11 @@ const BOUND_MS = 20 * 60_000
 /** Each defect has a description, a string that occurs exactly once in `src`, and the replacement for that string. */
 const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = [
   ['a member grants one more than k', 'others.length >= unavailable || ', 'others.length > unavailable || '],
+  [
+    'a call with an unknown outcome is always retried',
+    "declared?.kind !== 'observer' && declared?.idempotent !== true",
+    'declared === undefined'
+  ],
   ['a stranger gets the record', '...(isAdmitted && this.#recordField())', '...this.#recordField()'],
   ['a quorum is one grant too small', '/ (unavailable + 1)) + 1', '/ (unavailable + 1))'],
   ['a grant is forgotten at a restart', "this.#context.outbox.persist('permit', state)", ''],
