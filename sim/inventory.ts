@@ -5,30 +5,31 @@
 import type { ListedPeer } from './environment.ts'
 import type { Scenario } from './scenario.ts'
 
-type Grouped = Pick<Scenario, 'peers' | 'groupSize' | 'inventory'>
+type Grouped = Pick<Scenario, 'peers' | 'groupSize' | 'groups' | 'inventory'>
 
 export const listedPeer = ({ inventory }: Pick<Scenario, 'inventory'>, node: number): ListedPeer | undefined =>
   inventory?.rows[inventory.rowOf[node]!]
 
 /** Returns the index of a peer's group, or −1 if the peer has no group. */
-export function groupOf({ groupSize, inventory }: Grouped, node: number): number {
+export function groupOf(scenario: Grouped, node: number): number {
+  const { groupSize, inventory } = scenario
   if (inventory !== undefined) return inventory.groupOf[node]!
-  return groupSize > 0 ? Math.floor(node / groupSize) : -1
+  return groupSize > 0 ? Math.min(Math.floor(node / groupSize), groupCount(scenario) - 1) : -1
 }
 
-export function groupCount({ peers, groupSize, inventory }: Grouped): number {
+export function groupCount({ peers, groupSize, groups, inventory }: Grouped): number {
   if (inventory !== undefined) return inventory.groups.length
-  return groupSize > 0 ? Math.ceil(peers / groupSize) : 0
+  return groupSize > 0 ? (groups ?? Math.ceil(peers / groupSize)) : 0
 }
 
 /** Returns the indexes of a group's members, or an empty array if the group does not exist. */
-export function membersOf({ peers, groupSize, inventory }: Grouped, group: number): number[] {
-  if (group < 0) return []
-  const [first, members] =
-    inventory === undefined
-      ? [group * groupSize, Math.min(groupSize, peers - group * groupSize)]
-      : (inventory.groups[group] ?? [0, 0])
-  return Array.from({ length: Math.max(0, members) }, (_, member) => first + member)
+export function membersOf(scenario: Grouped, group: number): number[] {
+  const { peers, groupSize, inventory } = scenario
+  const count = groupCount(scenario)
+  if (group < 0 || group >= count) return []
+  const size = group === count - 1 ? peers - group * groupSize : groupSize
+  const [first, members] = inventory === undefined ? [group * groupSize, size] : inventory.groups[group]!
+  return Array.from({ length: members }, (_, member) => first + member)
 }
 
 /** Returns the indexes of the other members of a peer's group. */

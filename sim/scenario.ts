@@ -312,8 +312,10 @@ export interface Scenario {
   /** The Unix time at virtual time 0. Maintenance windows and expiry times depend on it. @default EPOCH_MS */
   startsAtMs: number
   peers: number
-  /** The size of each group, or 0 for no groups. The last group may be smaller. With an inventory, this is the largest size. */
+  /** The size of each group, or 0 for no groups. With an inventory, this is the largest size. */
   groupSize: number
+  /** The number of groups, of which the last has all remaining peers. @default as many as keep each within `groupSize` */
+  groups?: number
   /** The maximum number of group members that any schedule allows to be down for an upgrade at once. Infinity disables the check. */
   unavailable: number
   /** The values of the label `region`, which are assigned to the peers round-robin. @default none */

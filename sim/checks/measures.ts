@@ -144,9 +144,11 @@ export class Measures {
       this.#bootedSinceInjection.fill(0)
     }
     this[stage].note(node, this.#now(), this.#bootedSinceInjection[node] === 0)
-    if (stage === 'upgraded' && this.upgraded.count > count)
-      this.rolloutBytes = this.#counts().bytes - this.#bytesAtInjection
+    if (stage === 'upgraded' && this.upgraded.count > count) this.rolloutBytes = this.bytesSinceInjection
     this.onChange()
+  }
+  get bytesSinceInjection(): number {
+    return this.#counts().bytes - this.#bytesAtInjection
   }
   onBooted(node: number): void {
     this.#bootedSinceInjection[node] = 1

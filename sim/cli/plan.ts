@@ -159,16 +159,6 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   return found.map((one) => `${one}; check "labels" in the scenario`)
 }
 
-/** Warns if the last group is too small to keep serving during an upgrade, because the user might blame its outage on the roll-out. */
-function groupNotes({ peers, groupSize, unavailable, inventory, calls }: Scenario): string[] {
-  if (calls.failover === false) return []
-  const rest = groupSize > 0 ? peers % groupSize : 0
-  if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
-    return []
-  const whole = `use --peers ${peers - rest} so that every group is complete`
-  return [`the last group has only ${rest} of ${groupSize} members, so it is unavailable while it upgrades; ${whole}`]
-}
-
 /**
  * Warns if the inventory lists several versions. All simulated peers start on the same version. To model peers that lag behind,
  * the scenario needs an earlier upgrade that those peers are still waiting for.
@@ -324,7 +314,7 @@ export async function planRuns(
       ...versionNotes(inventory, compiled),
       ...columnNotes(inventory, compiled, document)
     ]
-    const warnings = [...labelNotes(compiled, columns), ...groupNotes(compiled), ...limits, ...windowNotes(compiled)]
+    const warnings = [...labelNotes(compiled, columns), ...limits, ...windowNotes(compiled)]
     for (const note of warnings) notes.add(note)
     const estimate = estimateRun(compiled)
     const identity = identifyInputs(loaded)

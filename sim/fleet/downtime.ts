@@ -19,7 +19,7 @@ const OFF = 16
 /** A peer is absent if it has never served, was removed by an operator, or is outside its online hours. Absence is not downtime. */
 type PeerState = 'absent' | 'serving' | 'down'
 
-type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'> & { calls?: CallOptions }
+type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'groups' | 'lineages' | 'inventory'> & { calls?: CallOptions }
 
 /** A period in which some `peers` could not reach the largest part of the fleet. `untilMs` is absent if it lasted to the end. */
 export interface Partition {

@@ -9,7 +9,7 @@ import { isTimeOver, type Run } from '../runs/outcome.ts'
 import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatFigures, formatFindings, formatResult } from '../runs/terminal.ts'
 import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
-import { escapeXml, type Plot, renderSvg } from './svg-plot.ts'
+import { escapeXml, NARROW, type Plot, renderSvg } from './svg-plot.ts'
 import { sweepPlots } from './sweep-plots.ts'
 
 const STYLE = `
@@ -19,17 +19,20 @@ h1 { font-size: 24px; margin: 0 0 4px; } h2 { font-size: 18px; margin: 32px 0 8p
 p { max-width: 75ch; } .dim { color: #666; }
 .plots { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(520px, 100%), 1fr)); gap: 16px; }
 figure { margin: 0; overflow-x: auto; background: #fff; border: 1px solid #ddd; border-radius: 6px; padding: 8px; }
-figure svg { display: block; width: 100%; height: auto; } figcaption { font-size: 13px; color: #666; padding: 4px 8px; }
+figure svg { display: block; width: 100%; height: auto; } figure svg + svg { display: none; }
+figcaption { font-size: 13px; color: #666; padding: 4px 8px; }
 code { white-space: nowrap; } .said code { display: block; white-space: pre-wrap; overflow-wrap: anywhere; }
 .said { max-width: none; } summary { color: #666; cursor: pointer; } .wide { overflow-x: auto; }
-@media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; } }
+@media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; }
+  figure svg { display: none; } figure svg + svg { display: block; } }
 table { border-collapse: collapse; background: #fff; font-variant-numeric: tabular-nums; }
 th { overflow-wrap: anywhere; } td + td { white-space: pre; } th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
 .bad { color: #a40000; font-weight: 600; } pre { background: #fff; border: 1px solid #ddd; padding: 8px; overflow: auto; max-height: 10em; font-size: 12px; }
 `
 
+/** A page has no scripts, so it has each plot in two widths, and shows one of them. */
 const figure = (plot: Plot): string =>
-  `<figure>${renderSvg(plot)}<figcaption>${escapeXml(plot.caption)}</figcaption></figure>`
+  `<figure>${renderSvg(plot)}${renderSvg(plot, NARROW)}<figcaption>${escapeXml(plot.caption)}</figcaption></figure>`
 export const gallery = (plots: readonly Plot[]): string => `<div class="plots">${plots.map(figure).join('\n')}</div>`
 
 const cellsOf = (cells: readonly string[], tag = 'td'): string =>

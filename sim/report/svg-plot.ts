@@ -15,7 +15,10 @@ import {
   symbolTriangle
 } from 'd3-shape'
 
-const WIDTH = 640
+/** The widths of a plot in pixels. Text has the same size in both, so that it can be read on a phone. */
+const WIDE = 640
+export const NARROW = 340
+/** The height of a plot whose title and legend have one row each. */
 const HEIGHT = 300
 const MARGIN = { top: 40, right: 16, bottom: 40, left: 64 }
 const LEGEND_ROW = 16
@@ -84,6 +87,13 @@ export interface Plot {
 
 export const escapeXml = (text: string): string => text.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`)
 
+/** The width of a picture, and the upper and lower edge of the area with the data. */
+interface Frame {
+  width: number
+  top: number
+  bottom: number
+}
+
 interface Scale {
   (value: number): number
   ticks(count: number): number[]
@@ -97,15 +107,15 @@ const listExtremes = ({ points, samples = [], band = [] }: Line): XY[] => [
   ...band.map(([x, , most]): XY => [x, most])
 ]
 
-function xScale({ x, lines }: Plot): Scale {
+function xScale({ x, lines }: Plot, { width }: Frame): Scale {
   const values = [...lines.flatMap(listExtremes).map(([one]) => one), ...(x.ticks ?? [])].filter(
     (one) => x.log !== true || one > 0
   )
   const least = Math.min(...values)
   const most = Math.max(...values)
   const forMarkers = lines[0]?.samples === undefined ? 0 : 16 + (lines.length * DODGE) / 2
-  const padding = x.isCategorical === true ? (WIDTH - MARGIN.left - MARGIN.right) / (most - least + 1) / 2 : forMarkers
-  const range = [MARGIN.left + padding, WIDTH - MARGIN.right - padding]
+  const padding = x.isCategorical === true ? (width - MARGIN.left - MARGIN.right) / (most - least + 1) / 2 : forMarkers
+  const range = [MARGIN.left + padding, width - MARGIN.right - padding]
   if (x.log === true)
     return scaleLog()
       .domain([least, Math.max(most, least * 10)])
@@ -115,7 +125,7 @@ function xScale({ x, lines }: Plot): Scale {
     .range(range)
 }
 
-function yScale({ lines, stacked = false, y: { isTight = false, unit = 1, ticks = [] } }: Plot, top: number): Scale {
+function yScale({ lines, stacked = false, y: { isTight = false, unit = 1, ticks = [] } }: Plot, frame: Frame): Scale {
   const values = lines.flatMap(listExtremes).map(([, y]) => y)
   const most = stacked
     ? Math.max(
@@ -126,7 +136,7 @@ function yScale({ lines, stacked = false, y: { isTight = false, unit = 1, ticks 
   const inUnits = scaleLinear()
     .domain([least === most ? 0 : least / unit, most > 0 ? most / unit : 1])
     .nice(5)
-    .range([HEIGHT - MARGIN.bottom, top])
+    .range([frame.bottom, frame.top])
   return Object.assign((value: number) => inUnits(value / unit), {
     ticks: (count: number) => inUnits.ticks(count).map((tick) => tick * unit),
     domain: () => inUnits.domain().map((end) => end * unit)
@@ -171,11 +181,10 @@ const LETTER = 6.2
 
 const plain = (value: number): string => value.toLocaleString('en', { maximumFractionDigits: 5 })
 
-function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
-  const bottom = HEIGHT - MARGIN.bottom
+function axes({ x, y }: Plot, toX: Scale, toY: Scale, { width, top, bottom }: Frame): string {
   const across = ticksOf(toY, 5, y).map((value) => {
     const at = toY(value).toFixed(1)
-    return `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escapeXml((y.format ?? plain)(value / (y.unit ?? 1)))}</text>`
+    return `<line x1="${MARGIN.left}" x2="${width - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escapeXml((y.format ?? plain)(value / (y.unit ?? 1)))}</text>`
   })
   let free = 0
   const along = ticksOf(toX, 7, x).map((value) => {
@@ -184,14 +193,14 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
     const half = (text.length * LETTER) / 2
     const isFree = toX(value) - half >= free
     if (isFree) free = toX(value) + half + LETTER
-    const label = `<text x="${Math.min(toX(value), WIDTH - half - 2).toFixed(1)}" y="${bottom + 16}" text-anchor="middle">${escapeXml(text)}</text>`
+    const label = `<text x="${Math.min(toX(value), width - half - 2).toFixed(1)}" y="${bottom + 16}" text-anchor="middle">${escapeXml(text)}</text>`
     return `<line x1="${at}" x2="${at}" y1="${bottom}" y2="${bottom + 4}" stroke="#888"/>${isFree ? label : ''}`
   })
   return [
     ...across,
     ...along,
-    `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${bottom}" y2="${bottom}" stroke="#888"/>`,
-    `<text x="${(MARGIN.left + WIDTH - MARGIN.right) / 2}" y="${HEIGHT - 6}" text-anchor="middle">${escapeXml(x.label)}</text>`,
+    `<line x1="${MARGIN.left}" x2="${width - MARGIN.right}" y1="${bottom}" y2="${bottom}" stroke="#888"/>`,
+    `<text x="${(MARGIN.left + width - MARGIN.right) / 2}" y="${bottom + MARGIN.bottom - 6}" text-anchor="middle">${escapeXml(x.label)}</text>`,
     `<text transform="translate(14 ${(top + bottom) / 2}) rotate(-90)" text-anchor="middle">${escapeXml(y.label)}</text>`
   ].join('')
 }
@@ -232,15 +241,15 @@ function drawBands({ lines }: Plot, toX: Scale, toY: Scale): string[] {
 }
 
 /** Lays out the legend, wrapping to a new row at the right edge. */
-function legend(lines: readonly Line[]): { text: string; rows: number } {
-  let left = MARGIN.left
+function legend(lines: readonly Line[], start: number, end: number, top: number): { text: string; rows: number } {
+  let left = start
   let row = 0
   const items = lines.map(({ name, samples }, index) => {
     if (name === '') return ''
     const width = 32 + name.length * LETTER
-    if (left + width > WIDTH - MARGIN.right && left > MARGIN.left) [left, row] = [MARGIN.left, row + 1]
+    if (left + width > end && left > start) [left, row] = [start, row + 1]
     const x = left
-    const y = 28 + row * LEGEND_ROW
+    const y = top + row * LEGEND_ROW
     left += width
     const square = `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/>`
     return `${samples === undefined ? square : marker(index, x + 5, y + 5)}<text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
@@ -283,26 +292,32 @@ function shapes(plot: Plot, toX: Scale, toY: Scale): string {
     .join('')
 }
 
+/** Breaks a text at spaces into rows of at most this many characters. */
+const wrap = (text: string, length: number): string[] =>
+  text.match(new RegExp(`\\S.{0,${Math.floor(length) - 1}}(?=\\s|$)|\\S+`, 'g')) ?? []
+
 /** Renders a plot as a standalone SVG element. */
-export function renderSvg(plot: Plot): string {
-  const { text, rows } = legend(plot.lines)
-  const { notes = [] } = plot
-  const height = HEIGHT + notes.length * LEGEND_ROW
-  const top = MARGIN.top + rows * LEGEND_ROW
-  const toX = xScale(plot)
-  const toY = yScale(plot, top)
+export function renderSvg(plot: Plot, width = WIDE): string {
+  const start = width < WIDE ? 4 : MARGIN.left
+  const title = wrap(plot.title, (width - start) / (1.25 * LETTER))
+  const notes = (plot.notes ?? []).flatMap((note) => wrap(note, (width - start) / (0.85 * LETTER)))
+  const { text, rows } = legend(plot.lines, start, width - MARGIN.right, 12 + title.length * LEGEND_ROW)
+  const added = (title.length + rows - 2) * LEGEND_ROW
+  const frame = { width, top: MARGIN.top + LEGEND_ROW + added, bottom: HEIGHT - MARGIN.bottom + added }
+  const height = HEIGHT + added + notes.length * LEGEND_ROW
+  const toX = xScale(plot, frame)
+  const toY = yScale(plot, frame)
+  const write = (texts: readonly string[], top: number, style: string): string[] =>
+    texts.map((one, row) => `<text x="${start}" y="${top + row * LEGEND_ROW}" ${style}>${escapeXml(one)}</text>`)
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
-    `<rect width="${WIDTH}" height="${height}" fill="#fff"/>`,
-    `<text x="${MARGIN.left}" y="16" font-size="13" font-weight="600">${escapeXml(plot.title)}</text>`,
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
+    `<rect width="${width}" height="${height}" fill="#fff"/>`,
+    ...write(title, 16, 'font-size="13" font-weight="600"'),
     text,
-    axes(plot, toX, toY, top),
+    axes(plot, toX, toY, frame),
     ...drawBands(plot, toX, toY),
     shapes(plot, toX, toY),
-    ...notes.map(
-      (note, row) =>
-        `<text x="${MARGIN.left}" y="${HEIGHT + 11 + row * LEGEND_ROW}" font-size="10" fill="#666">${escapeXml(note)}</text>`
-    ),
+    ...write(notes, HEIGHT + added + 11, 'font-size="10" fill="#666"'),
     '</svg>'
   ].join('\n')
 }

@@ -61,14 +61,15 @@ export type Task = {
 
 /**
  * How a run ended.
- * - `finished`: every peer runs the newest version or will never try it again.
+ * - `finished`: every peer for which the newest version is meant runs it.
+ * - `failed`, `partly failed`: that version has failed on all or on some of those peers, and no peer waits for it any more.
  * - `halted`: some peers wait for something that will never happen. The field `halted` says what.
  * - `waiting`: the remaining peers wait for a condition of their schedule that need not ever hold. The field `waits` says which.
  * - `stuck`: no peer makes progress any more, although some should.
  * - `time over`: the run reached its time limit.
  * - `rule broken`: an invariant was violated.
  */
-export type End = 'finished' | 'halted' | 'waiting' | 'stuck' | 'time over' | 'rule broken'
+export type End = 'finished' | 'failed' | 'partly failed' | 'halted' | 'waiting' | 'stuck' | 'time over' | 'rule broken'
 
 interface ReachedInRounds extends Reached {
   /** The same percentiles, measured in rounds. A round is the mean time that a broadcast takes to travel one hop. */
@@ -110,7 +111,7 @@ export interface Outcome
   }
   /** The total cost of traffic. Absent if the scenario specifies no prices. */
   cost?: number
-  /** The traffic from the last injection until the last peer upgraded. */
+  /** The traffic from the last injection until the last peer upgraded, or until the end of a run that did not finish. */
   rollout?: { bytesPerPeer: number }
   /** The least times in which the bundle could have spread. Absent if no bandwidth limits that. */
   download?: DownloadBounds
@@ -190,7 +191,7 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
     run: task.run ?? { number: 1, of: 1 },
     summary: plan?.summary ?? ''
   })
-  const { machines, world, operator } = simulator
+  const { machines, world, operator, measures } = simulator
   const start = {
     at: new Date(scenario.startsAtMs).toISOString(),
     timezone: scenario.timezones.otherwise,
@@ -207,7 +208,8 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const census = censusError(machines, scenario, world.entries[operator.lastVersion - 1])
   const found = { start, ...(first === undefined ? {} : { first }), ...(census === undefined ? {} : { census }) }
   const warned = 'document' in task && task.warnings?.length ? { warnings: task.warnings } : {}
-  const rollout = { bytesPerPeer: Math.round(simulator.measures.rolloutBytes / scenario.peers) }
+  const rolloutBytes = outcome.outcome === 'finished' ? measures.rolloutBytes : measures.bytesSinceInjection
+  const rollout = { bytesPerPeer: Math.round(rolloutBytes / scenario.peers) }
   const download = findDownloadBounds(simulator)
   return {
     outcome: {
@@ -299,8 +301,10 @@ function outcomeOf(
   }
 }
 
-function endOf({ converged, gaveUp, halted, waits }: Result): End {
-  if (converged) return halted === undefined ? 'finished' : 'halted'
+function endOf({ converged, gaveUp, halted, waits, upgraded }: Result): End {
+  if (halted !== undefined) return 'halted'
+  if (converged && upgraded.missing === 0) return 'finished'
+  if (converged) return upgraded.peers === 0 ? 'failed' : 'partly failed'
   if (waits !== undefined) return 'waiting'
   if (gaveUp === undefined) return 'rule broken'
   return gaveUp.because === 'duration' ? 'time over' : 'stuck'

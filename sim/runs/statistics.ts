@@ -93,8 +93,7 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
   'adapters.past': ({ availability }) => availability.past / availability.calls,
   'adapters.future': ({ availability }) => availability.future / availability.calls,
-  'rollout.bytesPerPeer': ({ upgraded, rollout }) =>
-    upgraded.peers === 0 ? Number.NaN : (rollout?.bytesPerPeer ?? Number.NaN),
+  'rollout.bytesPerPeer': ({ rollout }) => rollout?.bytesPerPeer ?? Number.NaN,
   'stayedUp.peers': ({ stayedUp }) => stayedUp?.peers ?? Number.NaN,
   'stayedUp.informedMs': stayedUpTime('informed'),
   'stayedUp.upgradedMs': stayedUpTime('upgraded'),

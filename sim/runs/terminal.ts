@@ -32,9 +32,9 @@ function formatTimes({ p50, max, missing, lastMs = max }: Reached): string {
   return `the last within ${formatElapsed(lastMs)}`
 }
 
-function describeEnd({ converged, halted, waits, gaveUp, endedAtMs }: Outcome): string {
+function describeEnd({ outcome = 'finished', converged, halted, waits, gaveUp, endedAtMs }: Outcome): string {
   if (halted !== undefined) return `HALTED ${after(halted.atMs)}`
-  if (converged) return `finished ${after(endedAtMs)}`
+  if (converged) return `${outcome === 'finished' ? outcome : outcome.toUpperCase()} ${after(endedAtMs)}`
   if (waits !== undefined) return `WAITING ${after(endedAtMs)}`
   return `${gaveUp === undefined ? 'stopped by violations' : 'ABANDONED'} ${after(endedAtMs)}`
 }

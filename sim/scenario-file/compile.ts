@@ -1,6 +1,7 @@
 /** Compiles a validated scenario file into the `Scenario` for one run. The result depends only on the files and the seed. */
 
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
+import { MAX_GROUP_MEMBERS } from '../../src/names.ts'
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -83,6 +84,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     timezones: timezonesOf(document),
     online: document.online,
     groupSize: groups.size,
+    ...groupsOf(document),
     unavailable: mostDown(made.slice(1)),
     lineages: files.lineages,
     ...(files.numbers && { versionNumbers: files.numbers }),
@@ -160,6 +162,13 @@ function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pic
       outages: outages.map(({ at: atMs, for: forMs, ...rest }) => ({ atMs, forMs, ...rest }))
     }
   }
+}
+
+/** Leftover peers join the last complete group if a group of their own would be down while they upgrade. */
+function groupsOf({ peers, groups: { size, unavailable } }: Document): Pick<Scenario, 'groups'> {
+  const rest = peers % size
+  const isTooSmall = rest <= unavailable && unavailable < size
+  return isTooSmall && peers > size && size + rest <= MAX_GROUP_MEMBERS ? { groups: Math.floor(peers / size) } : {}
 }
 
 function callsOf({ calls, upgrades, groups }: Document, files: PackedUpgrades): CallOptions {

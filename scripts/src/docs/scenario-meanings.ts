@@ -23,7 +23,8 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     peers: 'The number of peers. With an inventory, the default is its size.',
     inventory: 'A [file that lists the peers](simulator.md#your-fleet).',
     groups: 'The replica groups, whose members have consecutive numbers.',
-    'groups.size': 'The members of each group, or 0 for no groups.',
+    'groups.size':
+      'The members of each group, or 0 for no groups. Up to `unavailable` leftover peers join the last group.',
     'groups.unavailable': 'How many members may upgrade at once, unless a schedule has its own constraints.',
     classes: 'The names of the services on each peer. By default there is one.',
     labels: 'For each label, the shares of its values, as in `{ link: { fast: 90%, slow: 10% } }`.',

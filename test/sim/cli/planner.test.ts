@@ -116,7 +116,7 @@ describe('reports for planning a roll-out', function () {
 
   it('--brief says on how many peers the version failed', async () => {
     const { out } = await say('--peers', '3', ...CALM, '--set', 'upgrades.last.fails=100%', '--brief')
-    assert.match(out, /\nResult: finished; 0 of 3 peers run the new version, and it failed on 3\.\n/)
+    assert.match(out, /\nResult: failed; 0 of 3 peers run the new version, and it failed on 3\.\n/)
   })
 
   it('runs of several sizes are merged into a sweep', async () => {

@@ -7,14 +7,14 @@ import { summarizeReason } from '../../../sim/checks/reason-summary.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
 import { formatCsv } from '../../../sim/report/report-files.ts'
 import { buildPlots, comparisons } from '../../../sim/report/report-plots.ts'
-import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
+import { NARROW, type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 import { sweepPlot } from '../../../sim/report/sweep-plots.ts'
 import { tabulate } from '../../../sim/runs/measure-table.ts'
 import type { Run } from '../../../sim/runs/outcome.ts'
 import { countByName, nameReason } from '../../../sim/runs/reason-names.ts'
 import { MEASURES } from '../../../sim/runs/statistics.ts'
 
-const WARNING = /Warnings<\/h2><ul><li>the last group has only 1 of 3 members[^<]*<\/li><\/ul>/
+const WARNING = /Warnings<\/h2><ul><li>a schedule&#39;s constraints allow 2 members[^<]*<\/li><\/ul>/
 const quiet = { out: () => undefined, error: () => undefined, screen: process.stderr, environment: {} }
 
 describe('sim/report', () => {
@@ -31,6 +31,10 @@ describe('sim/report', () => {
       'upgrades.0.at=5s',
       '--set',
       'description=<b>&"bold"',
+      '--set',
+      'groups.unavailable=1',
+      '--schedule',
+      '{ when: { canary: { count: 1, soak: 1m } }, constraints: [{ rolling: { by: group, unavailable: 2 } }] }',
       '--sweep'
     ]
     assert.equal(await simulate([...args, 'network.delay=1ms,30ms', '--out', folder], quiet), 0)
@@ -62,7 +66,7 @@ describe('sim/report', () => {
       'Traffic per peer',
       'Failed calls'
     ])
-      assert.equal(html.split(`aria-label="${title}"`).length, 3, title)
+      assert.equal(html.split(`aria-label="${title}"`).length, 5, title)
     assert.equal(
       html.match(/<li>4 peers; finished after [^<]* and all within [^<]* of injecting version 2</g)!.length,
       2
@@ -95,6 +99,20 @@ describe('sim/report', () => {
     assert.match(html, />Data sent per peer in the whole run<\/td><td>[\d.]+ [kM]B/)
     for (const measure of Object.keys(MEASURES)) assert.ok(!html.includes(`>${measure}<`), measure)
   })
+
+  it('a phone gets each plot in a width at which its text keeps its size, and no text leaves the picture', () => {
+    const widths = [...files['report.html']!.matchAll(/viewBox="0 0 (\d+) /g)].map(([, width]) => Number(width))
+    assert.equal(2 * widths.filter((one) => one === NARROW).length, widths.length)
+    const long = 'Time until the last peer of the fleet had upgraded to the version'
+    const lines = [{ name: '', points: [[0, 1] as const] }]
+    const plot: Plot = { name: 'p', title: long, caption: '', notes: [long], x: { label: '' }, y: { label: '' }, lines }
+    const texts = [...renderSvg(plot, NARROW).matchAll(/<text x="4"[^>]*>([^<]*)/g)].map(([, text]) => text!)
+    assert.equal(texts.join(' '), `${long} ${long}`)
+    assert.ok(texts.every(({ length }) => length < long.length))
+  })
+
+  it('the summary counts the failed calls, because their share depends on the length of a run', () =>
+    assert.match(files['report.html']!.split('<h2>Assumptions')[0]!, />Failed calls<\/td><td>\d/))
 
   it('it has each warning of the terminal once', () => assert.match(files['report.html']!, WARNING))
 

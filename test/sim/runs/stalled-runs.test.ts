@@ -28,6 +28,29 @@ function play(name: string, upgrade: object, fields = {}): Run {
 const unmet = ({ outcome }: Pick<Run, 'outcome'>, ...texts: string[]) => unmetBy(outcome, texts.map(parseRequirement))
 
 describe('sim/runs: a stalled run', () => {
+  it('the outcome says on how many peers the version has failed', () => {
+    const some = { fails: [{ share: '100%', where: { kind: 'a' } }] }
+    const outcomes = [{}, some, { broken: true }].map((upgrade) => play('', upgrade).outcome)
+    assert.deepEqual(
+      outcomes.map(({ outcome }) => outcome),
+      ['finished', 'partly failed', 'failed']
+    )
+    assert.match(formatSummary(outcomes[2]!), /4 peers; FAILED after /)
+  })
+
+  it('its traffic includes the bundles that peers have fetched without upgrading', () => {
+    const schedule = { canary: { count: 1, soak: '1m' } }
+    for (const upgrade of [{ broken: true }, { broken: true, schedule }]) {
+      const { outcome } = play('', { ...upgrade, bundle: '1MB' })
+      assert.ok(summarize([outcome])[0]!.measures['rollout.bytesPerPeer']!.least > 0.75e6, outcome.outcome)
+    }
+  })
+
+  it('a leftover peer joins the last group, whose service would otherwise be down while it upgrades', () => {
+    const { outcome } = play('', {}, { peers: 7, groups: { size: 3 } })
+    assert.deepEqual([outcome.upgraded.peers, outcome.availability.longestOutageMs], [7, 0])
+  })
+
   let whole: Run
   let stalled: Run
   before(() => {
