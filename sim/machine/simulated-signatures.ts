@@ -42,6 +42,9 @@ import { drawPieceLengths } from './piece-lengths.ts'
 /** What a real annex has in addition: its signature, a longer peer id, the peer's name, and the commit of its release. */
 const ANNEX_ENVELOPE_BYTES = 150
 
+/** What a real entry has in addition to its classes: two signatures and its header, and the hash and length of each piece. */
+const ENTRY_BYTES = { fixed: 930, piece: 74 }
+
 const STATELESS: ClassUpgrade['interface'] = { methods: { [METHOD]: { kind: 'mutator', stateless: true } }, calls: {} }
 
 export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
@@ -551,22 +554,23 @@ export class SigningWorld {
     const version = (parent?.version ?? 0) + 1
     const name = `${this.fleet}/${version}/${salt}`
     const pieceLength = request.pieceBytes ?? MIN_PIECE_BYTES
+    const classes = request.lineages.map((lineage) => {
+      const described = this.#classUpgrade(lineage, version, request)
+      if (request.file !== undefined) return this.packed.transplant(described, request.file, this.entries[0]!)
+      return withCodeOf(parent, asPacked(described, request), request)
+    })
     return {
       version,
       hash: hash64(`entry ${name}`),
       parent: parent?.hash ?? this.fleet,
-      bytes: makeBytes(2000),
+      bytes: makeBytes(ENTRY_BYTES.fixed + JSON.stringify(classes).length + ENTRY_BYTES.piece * request.pieces),
       manifest: {
         format: 1,
         fleet: this.fleet,
         version,
         parent: parent?.hash ?? this.fleet,
         description: `simulated upgrade ${version}${salt}`,
-        classes: request.lineages.map((lineage) => {
-          const described = this.#classUpgrade(lineage, version, request)
-          if (request.file !== undefined) return this.packed.transplant(described, request.file, this.entries[0]!)
-          return withCodeOf(parent, asPacked(described, request), request)
-        }),
+        classes,
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {
           length: request.pieces * pieceLength,
