@@ -110,7 +110,7 @@ export class ExternalClient extends Caller {
   #source: CallConnection | undefined
   #isRefreshing = false
 
-  /** @param seeds the configured peers. The client runs next to the first. */
+  /** @param seeds the configured peers, which include all that a target names. The client runs next to the first. */
   constructor(world: CallNetwork, machines: readonly Machine[], seeds: readonly number[], to: Target) {
     super(world, seeds[0]!)
     this.to = to
@@ -162,15 +162,15 @@ export class ExternalClient extends Caller {
   /** Lists only the peers that this client calls, since a large fleet has many clients. */
   #readStatus(node: number): ListedPeer[] {
     const queries = queriesOf(this.#machines[node]!)
-    const { to } = this
-    const listed: ListedPeer[] = []
-    for (const { record } of queries?.view.all() ?? []) {
+    if (queries === undefined) return []
+    const { view } = queries
+    const known =
+      this.to === 'any' ? view.all() : this.#seeds.flatMap((one) => view.signed(this.#machines[one]!.id) ?? [])
+    return known.map(({ record }) => {
       const { peer, group, addresses, head } = record
-      if (to !== 'any' && ('peer' in to ? to.peer !== peer : to.group !== group)) continue
-      const objects = peer === queries!.id ? queries!.versionVector : record.objects
-      listed.push({ peer, name: null, group, addresses, head, objects, left: hasLeft(record), excluded: false })
-    }
-    return listed
+      const objects = peer === queries.id ? queries.versionVector : record.objects
+      return { peer, name: null, group, addresses, head, objects, left: hasLeft(record), excluded: false }
+    })
   }
 
   /** Simulated calls name the object instead of its class, so they need no upgrade log. */
