@@ -3,6 +3,7 @@
  * is gossiped, so it contains only counts and names, and never a request, a value or the output of a service.
  */
 import { z } from 'zod'
+import { setBounded } from '../caches.ts'
 import { type AnnexDocument, sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
 import { countSchema, hashSchema, versionSchema } from '../names.ts'
@@ -130,12 +131,18 @@ interface Approvals {
   approved(target: string): boolean
 }
 
+/** A waiting peer asks for the same targets after nearly every event, so their hashes are kept. */
+const TARGETS: Record<FindingLevel, Map<string, string>> = { data: new Map(), responses: new Map() }
+const MAX_TARGETS = 64
+
 /**
  * Returns the target of the statement that `upstart accept` signs. That statement is an `approve`, which every release stores
  * and relays. The target differs from the entry's own hash, so that the statement does not satisfy a `manual()` condition.
  */
 export function acceptanceTarget(entryHash: string, level: FindingLevel): string {
-  return sha256(`accept ${level} ${entryHash}`)
+  const targets = TARGETS[level]
+  if (!targets.has(entryHash)) setBounded(targets, entryHash, sha256(`accept ${level} ${entryHash}`), MAX_TARGETS)
+  return targets.get(entryHash)!
 }
 
 /** Whether an operator has accepted the findings of a level. Accepting lost data accepts changed responses too. */

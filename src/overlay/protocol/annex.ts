@@ -221,7 +221,11 @@ export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
 
 const REPORTS = Object.keys(reportFields) as (keyof typeof reportFields)[]
 
-export const jsonBytes = (value: unknown): number => new TextEncoder().encode(JSON.stringify(value)).byteLength
+export function jsonBytes(value: unknown): number {
+  const text = JSON.stringify(value) ?? ''
+  // Every change of an annex measures it several times, and encoding costs much more than this test.
+  return /^[ -~]*$/.test(text) ? text.length : new TextEncoder().encode(text).byteLength
+}
 
 /** Returns the number of bytes that are left for the contents of these reports. */
 function measureRoom(fields: AnnexFields, reports: readonly string[]): number {
