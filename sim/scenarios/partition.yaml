@@ -1,6 +1,6 @@
 description: >
   The network splits in half for ten minutes during a gradual roll-out, and each group has members on both sides. At most
-  one member of a group is ever down for the upgrade, and each half can still call every group.
+  one member of a group is ever down for the upgrade, and calls fail only until their clients have found a reachable member.
 peers: 300
 groups: { size: 3, unavailable: 1 }
 topology:

@@ -95,8 +95,8 @@ describe('sim/scenarios', () => {
     const { endedAtMs, availability, census } = await play('partition', { peers: 12, 'calls.perSecond': 5, idle: '5m' })
     assert.ok(endedAtMs > 15 * 60_000, 'not before the partition has healed')
     assert.equal(availability.groupDownMax, 1)
-    // Each group has members on both sides, so that a call from either half finds one.
-    assert.equal(availability.failed, 0, JSON.stringify(availability))
+    // Each group has a member on the clients' side. Calls fail only until a client has noticed the break and found that member.
+    assert.ok(availability.unknown > 0 && availability.failed < availability.calls / 100, JSON.stringify(availability))
     assert.ok(census !== undefined && census.readings === 12 && census.rmsError < 0.2, JSON.stringify(census))
   })
 

@@ -232,11 +232,8 @@ describe('sim/cli/command-line', () => {
     assert.doesNotMatch(out, /Successful calls/)
   })
 
-  it('warns about a last group that is too small to stay available', async () => {
-    const { error } = await say(['--peers', '7', '--json', '--seed', '1'])
-    assert.match(error, /1 of 3 members.*--peers 6/)
-    assert.equal((await say(['--peers', '8', '--json', '--seed', '1'])).error, '')
-  })
+  it('a fleet that does not divide into groups gets no warning', async () =>
+    assert.equal((await say(['--peers', '7', '--json', '--schedule', 'immediately'])).error, ''))
 
   it('text from a scenario file cannot control the terminal or break the line', async () => {
     const file = join(folder, 'rude.yaml')
