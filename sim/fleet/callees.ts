@@ -175,6 +175,7 @@ export class Callees {
     const longestMs = maxWaitMs(request.dueAtMs - this.#fleet.kernel.now)
     const queries = queriesOf(machine)
     if (queries === undefined) return longestMs
+    if (queries.objects.get(this.#object)?.isElsewhere === true) return 0
     if (!this.#lacksAdapter(machine, request)) {
       const hasReplica = isServedElsewhere(queries, this.#object, (peer) => queries.neighbours.isConnected(peer))
       return hasReplica ? Math.min(longestMs, WAIT_WITH_REPLICAS_MS) : longestMs
