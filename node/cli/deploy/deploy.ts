@@ -25,6 +25,7 @@ import { removeFile } from '../../base/files/removed-trees.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { unreadable } from '../../base/os/system-errors.ts'
 import { hasBundle } from '../../peer/bundles/upgrade-file.ts'
+import { refuseNewCallsOfRemoved } from '../../peer/status/remedies/removed-callees.ts'
 import { findNewestOf, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
 import { isAwaited } from '../../peer/status/report/code-holders.ts'
 import type { LoggedUpgrade, Status } from '../../peer/status/report/status.ts'
@@ -486,6 +487,7 @@ class Deployment {
     const packed = await packAndCheck(directory, options, this.#steps.terminal).catch((error: unknown) =>
       adviseDeployFlags(error, this.#steps.options)
     )
+    refuseNewCallsOfRemoved(this.#status, packed.manifest)
     this.#report.packed({ ...packed, path: this.#file })
     return packed
   }

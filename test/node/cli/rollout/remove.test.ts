@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { checkCallees } from '../../../../node/cli/authoring/undo.ts'
 import { listLostRollbacks, readRemoval } from '../../../../node/cli/rollout/remove.ts'
+import { refuseNewCallsOfRemoved } from '../../../../node/peer/status/remedies/removed-callees.ts'
 import { leaveVersion } from '../../../../node/peer/status/remedies/version-remedies.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
@@ -93,6 +94,18 @@ describe('upstart remove', function () {
     status.log[0]!.classes[0]!.removed = true
     assert.equal(offersUndo(), false)
     assert.throws(undo, { kind: 'NoRollback', problem: /Till calls IntSet, which has been removed/ })
+  })
+
+  it('lets no later version begin to call the service, but a caller that has been left may keep its calls', async () => {
+    addService('Till', { IntSet: 1 })
+    await upstart('remove IntSet --force')
+    const deploy = (from: string | null, to: string): void =>
+      refuseNewCallsOfRemoved(core.status(), {
+        version: 3,
+        classes: [{ from, to, interface: { calls: { IntSet: 1 } } }]
+      } as never)
+    assert.throws(() => deploy(null, 'Desk'), { code: 'UnknownClass', problem: /Desk calls IntSet/ })
+    assert.doesNotThrow(() => deploy('Till', 'Till'))
   })
 
   it('refuses an unknown name, and a key of another role', async () => {
