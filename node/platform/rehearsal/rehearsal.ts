@@ -463,7 +463,6 @@ class Rehearsal {
       compared: {
         ...replayed.counts,
         ...{ rows: total('row'), entries: total('entry'), files },
-        ...(files > 0 && unread.length > 0 && { allFiles: total('file') }),
         converted: this.#converted?.entries ?? 0,
         rollback: this.#restored.length === STORED_UNITS.length && !this.#isIrrevocable
       },

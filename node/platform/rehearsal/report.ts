@@ -91,8 +91,6 @@ export interface Compared {
   rows: number
   entries: number
   files: number
-  /** The number of all files, if only some of them were compared. */
-  allFiles?: number
   /** The number of entries that a form converted and converted back. */
   converted: number
   rollback: boolean
@@ -192,7 +190,7 @@ export interface RehearsalReport {
 /** Says what was compared, without users' data. */
 export function describeCompared(report: Pick<RehearsalReport, 'compared' | 'hasMigratedCopy'>): string {
   const { compared, hasMigratedCopy } = report
-  const { reads, writes, refusedReads, refusedWrites, rows, entries, files, allFiles, converted, rollback } = compared
+  const { reads, writes, refusedReads, refusedWrites, rows, entries, files, converted, rollback } = compared
   const { repeatedReads = 0 } = compared
   const sent = (count: number, refused: number, noun: string) =>
     `${formatCount(count, noun)}${refused === 0 ? '' : ` (${refused} tested nothing, because the old version also refused)`}`
@@ -202,10 +200,7 @@ export function describeCompared(report: Pick<RehearsalReport, 'compared' | 'has
     [writes, sent(writes, refusedWrites, 'write')],
     [rows, formatUnits(rows, 'row')],
     [entries, formatUnits(entries, 'entry')],
-    [
-      files,
-      allFiles ? `${files.toLocaleString('en')} of ${formatUnits(allFiles, 'file')}` : formatUnits(files, 'file')
-    ],
+    [files, formatUnits(files, 'file')],
     [converted, `the round trip of ${formatUnits(converted, 'entry')}`]
   ]
   const listed = parts.flatMap(([count, text]) => (count === 0 ? [] : [text]))

@@ -14,7 +14,7 @@ import { removeTreeSync } from '../../../base/files/removed-trees.ts'
 import { checkRoom } from '../../../base/files/state-files.ts'
 import { readMigration } from '../../applications/sandbox/application-record.ts'
 import { groupOf } from '../responses/fields.ts'
-import { isDatabase, listFiles, listJournals, objectFiles, openCopy, queryCounts, quoted } from '../state/inventory.ts'
+import { isDatabase, listJournals, objectFiles, openCopy, queryCounts, quoted, walkFiles } from '../state/inventory.ts'
 
 /** The differences in one table, or in the files of one entry at the top of the application's directory. */
 export interface LaterWrites {
@@ -42,7 +42,7 @@ export function listLaterWrites(keptState: string, state: string, work: string):
   const found: LaterWrites[] = []
   const list = (root: string): Set<string> => {
     const skip = (path: string): void => void found.push({ name: groupOf(path), unit: 'file', ...UNKNOWN })
-    return new Set(listFiles(root, skip, (path) => paths.isData(path) || paths.containsData(path)))
+    return new Set(new Map(walkFiles(root, skip, (path) => paths.isData(path) || paths.containsData(path))).keys())
   }
   const before = list(kept)
   const now = list(current)

@@ -299,19 +299,11 @@ function countEntries(state: string, { readsEntries, locate }: Selection): Colle
  * @param skip is called for everything else that could hold data
  * @param isWanted selects the files and directories to visit
  */
-export function* listFiles(
+export function* walkFiles(
   root: string,
-  skip?: (path: string, why: Why) => void,
-  isWanted = (_: string) => true
-): Iterable<string> {
-  for (const [path] of walkFiles(root, skip, isWanted, '')) yield path
-}
-
-function* walkFiles(
-  root: string,
-  skip: ((path: string, why: Why) => void) | undefined,
+  skip: (path: string, why: Why) => void,
   isWanted: (path: string) => boolean,
-  below: string
+  below = ''
 ): Iterable<[string, Stats]> {
   if (lstatSync(join(root, below), { throwIfNoEntry: false })?.isDirectory() !== true) return
   for (const entry of readdirSync(join(root, below), { withFileTypes: true })) {
@@ -322,9 +314,8 @@ function* walkFiles(
       const status = lstatSync(join(root, path), { throwIfNoEntry: false })
       if (status?.isDirectory() === true) yield* walkFiles(root, skip, isWanted, path)
       else if (status?.isFile() === true) yield [path, status]
-      else if (!entry.isSocket() && !entry.isFIFO() && !JOURNAL.test(path)) skip?.(path, IRREGULAR)
+      else if (!entry.isSocket() && !entry.isFIFO() && !JOURNAL.test(path)) skip(path, IRREGULAR)
     } catch (error) {
-      if (skip === undefined) throw error
       skip(entry.isDirectory() ? `${path}/` : path, explainError(error))
     }
   }
@@ -339,7 +330,7 @@ export function listData(
   const isData = (path: string): boolean => paths === undefined || paths.isData(path) || paths.containsData(path)
   const skipped: [string, Why][] = []
   const skip = (path: string, why: Why): void => void skipped.push([path, why])
-  return { files: new Map(walkFiles(root, skip, (path) => isData(path) && !CODE.test(path), '')), skipped }
+  return { files: new Map(walkFiles(root, skip, (path) => isData(path) && !CODE.test(path))), skipped }
 }
 
 function readStart(path: string, length: number): Buffer {

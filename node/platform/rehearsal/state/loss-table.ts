@@ -21,8 +21,7 @@ const VERDICTS = {
   /** A database of another engine, or an encrypted one, has other bytes. So it has after every correct migration. */
   rewritten: { kind: 'changed', halts: false, excuse: UNREADABLE },
   /** Where data can only be counted, another place has gained what this one has lost. */
-  moved: { kind: 'lost', halts: false, excuse: 'the data seems to have moved' },
-  merged: { kind: 'lost', halts: false, excuse: 'the new format may need fewer files' }
+  moved: { kind: 'lost', halts: false, excuse: 'the data seems to have moved' }
 } as const satisfies Record<string, Pick<Finding, 'kind' | 'halts'> & Partial<Finding>>
 
 export type Change = keyof typeof VERDICTS

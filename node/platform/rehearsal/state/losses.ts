@@ -2,7 +2,6 @@
  * Finds data that an upgrade loses. The rehearsal does not know how the new version stores its data, so after the upgrade it can
  * only count. After the rollback, the state has its original format again, and every value is compared.
  */
-import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { keyOf } from '../../../../src/spec/model/deep-equality.ts'
 import type { Declared } from '../../../../src/upgrade/rehearsal-settings.ts'
@@ -14,16 +13,7 @@ import type { CollectionCounts, Gap } from '../report.ts'
 import { changedPaths, namedPaths, prefixOf, shortened } from '../responses/fields.ts'
 import { compareFiles } from './compared-files.ts'
 import { compareTables, findSuccessor } from './compared-tables.ts'
-import {
-  type Collection,
-  findUnread,
-  type Inventory,
-  listJournals,
-  objectFiles,
-  openCopy,
-  ownEntries,
-  REPLICATED
-} from './inventory.ts'
+import { type Collection, findUnread, type Inventory, openCopy, ownEntries, REPLICATED } from './inventory.ts'
 import { judgeChange, judgeConstraints } from './loss-table.ts'
 import { Tally } from './tally.ts'
 
@@ -62,24 +52,6 @@ export function compareCounts(before: Inventory, after: Inventory): Pick<Outcome
   return { findings, gaps: [...before.gaps, ...unread, ...emptied.gaps] }
 }
 
-/** Whether the upgrade has written anything that could hold the contents of the files that it has deleted. */
-function hasNewData(before: Inventory, after: Inventory): boolean {
-  const old = byKey(before)
-  const files = new Set(before.files)
-  const sizeOf = ({ directory }: Inventory, file: string): number => {
-    const path = join(objectFiles(directory), file)
-    return ['', ...listJournals(path)].reduce((sum, suffix) => sum + statSync(path + suffix).size, 0)
-  }
-  const hasGrown = (one: Collection): boolean => {
-    const { count = 0, filled } = old.get(keyOfCollection(one)) ?? {}
-    return one.count > count || [...one.filled].some(([column, values]) => values > (filled?.get(column) ?? 0))
-  }
-  return (
-    after.collections.some(hasGrown) ||
-    after.files.some((file) => !files.has(file) || sizeOf(before, file) !== sizeOf(after, file))
-  )
-}
-
 /** Finds the collections that have shrunk in the upgrade, and the columns and fields that have fewer values. */
 function findShrunk(before: Inventory, after: Inventory): Finding[] {
   const was = byKey(before)
@@ -101,8 +73,6 @@ function findShrunk(before: Inventory, after: Inventory): Finding[] {
     const count = of - (next?.count ?? 0)
     if (count <= 0) return next === undefined ? [] : findEmptied(old, key)
     const observed = { subject, unit, count, of }
-    if (unit === 'file' && next !== undefined)
-      return judgeChange(hasNewData(before, after) ? 'merged' : 'gone', observed)
     const couldHold = (other: Unit) => (unit === 'file' ? of === 1 || other === 'file' : other !== 'file')
     const hasRoom = (gained: number) => (next === undefined ? gained >= count : gained === count)
     const homes = after.collections.filter((one) => couldHold(one.unit) && hasRoom(countGained(one)))

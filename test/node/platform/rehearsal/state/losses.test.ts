@@ -158,23 +158,14 @@ describe('the comparison of stored data', () => {
     assert.deepEqual(state({ files: { ...data, ...logs } }).files.sort(), Object.keys(data))
   })
 
-  it('accepts fewer files only if the upgrade has written something that could hold their contents', () => {
-    const sql = 'CREATE TABLE t (a, b); INSERT INTO t VALUES (1, NULL);'
+  it('accepts fewer files only if as many have appeared elsewhere, or if the rollback restores them', () => {
     const kept = { 'keys/a': 'a' }
-    const before = state({ sql, files: { ...kept, 'keys/b': 'b', 'keys/c': 'c' } })
-    const halts = (after: Parameters<typeof state>[0]) =>
-      brief(compareCounts(before, state({ sql, files: kept, ...after })).findings)
-    assert.deepEqual(halts({}), ['lost keys/ 2'])
-    for (const after of [
-      { files: { 'keys/a': 'abc' } },
-      { files: { ...kept, 'keys/all': 'bc' } },
-      { files: { ...kept, archive: 'bc' } },
-      { entries: { 'key/b': 'bc' } },
-      { sql: `${sql} UPDATE t SET b = 'bc'` }
-    ])
-      assert.deepEqual(halts(after), [], JSON.stringify(after))
-    const counted = compareCounts(before, state({ sql, files: kept })).findings
-    assert.deepEqual(combineLosses(counted, compare(before, before)), [], 'the rollback has restored the files')
+    const before = state({ files: { ...kept, 'keys/b': 'b', 'keys/c': 'c' } })
+    const count = (after: Parameters<typeof state>[0]) => compareCounts(before, state(after)).findings
+    assert.deepEqual(brief(count({ files: { ...kept, 'old/b': 'b', 'old/c': 'c' } })), [])
+    const counted = count({ files: { 'keys/a': 'abc', started: 'now' }, entries: { other: 1 } })
+    assert.deepEqual(brief(counted), ['lost keys/ 2'])
+    assert.deepEqual(combineLosses(counted, compare(before, before)), [])
   })
 
   it('accepts fewer rows if the rollback restores them, and reports a real loss once', () => {
