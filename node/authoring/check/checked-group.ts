@@ -11,6 +11,7 @@ import {
   type Fault,
   type GroupService,
   type Hold,
+  type Overlap,
   type PeerCall,
   type Phase,
   type Placed,
@@ -18,7 +19,7 @@ import {
   type Trace,
   versionAt
 } from '../../../src/spec/group/group-histories.ts'
-import { nameOf } from '../../../src/spec/group/scripts.ts'
+import { nameOf, titleOf } from '../../../src/spec/group/scripts.ts'
 import type { Obstacle, Response } from '../../../src/spec/invisibility/paired-histories.ts'
 import type { CodeProcess } from '../../../src/spec/stages/group-stage.ts'
 import type { MemorySurroundings } from '../../../src/spec/stages/memory-stage.ts'
@@ -73,6 +74,8 @@ const FAILURE_MS = 200
 const JUMP_SEEDS = 2 ** 32
 const NOTHING: Response = { kind: 'value', value: null, route: '' }
 const NEVER = (): Promise<never> => new Promise(() => undefined)
+
+const describeCall = ({ object, method, level }: ClientCall): string => titleOf(object.service, method.name, level)
 
 export class CheckedGroup extends MemoryGroup implements RunningGroup {
   readonly name = 'group'
@@ -153,13 +156,40 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     return await this.#step(what, seed * this.objects.length + this.objects.indexOf(object), start, 'start')
   }
 
-  async call({ object: placed, level, method, args, seed }: ClientCall): Promise<Response> {
+  call(call: ClientCall): Promise<Response> {
+    return this.#respond(call, () => this.#answer(call))
+  }
+
+  async begin(call: ClientCall, overlap: Overlap): Promise<() => Promise<Response>> {
+    const held = new HeldMessage(overlap)
+    this.#held = held
+    const answer = Promise.withResolvers<Value>()
+    // The call may fail before anything awaits it, and `#respond` then still gets the error.
+    answer.promise.catch(() => undefined)
+    const run = (): Promise<void> => {
+      answer.resolve(this.#answer(call))
+      return codeClock.hurry(0)
+    }
+    // `#step` would let the message through, because a client awaits it.
+    await runStep(this.#around, { what: describeCall(call), seed: call.seed, run, route: () => '' })
+    return () =>
+      this.#respond(call, () => {
+        this.#held = undefined
+        held.release()
+        return answer.promise
+      })
+  }
+
+  async #answer({ object: placed, level, method, args, seed }: ClientCall): Promise<Value> {
     const { object, process } = this.#running.get(placed)!
     const { service } = placed
     const version = versionAt(service, level)
     const call = { version, method: method.name, args: passed(args) as Value[], callId: `client-${seed}`, held: false }
-    const answer = async (): Promise<Value> => passed(await process!.run(() => object.answer(service.name, call)))
-    const response = await this.#step(`${nameOf(service, method.name)}@${version}`, seed, answer)
+    return passed(await process!.run(() => object.answer(service.name, call)))
+  }
+
+  async #respond(call: ClientCall, answer: () => Promise<Value>): Promise<Response> {
+    const response = await this.#step(describeCall(call), call.seed, answer)
     // To a client of the group, a peer that is down is an outcome like any other.
     const isDown = response.kind === 'none' && response.obstacle === 'unavailable'
     return isDown ? { kind: 'error', label: '', text: response.text, route: '' } : response

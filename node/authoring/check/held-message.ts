@@ -1,17 +1,17 @@
 /** Holds one message of a group back, so that clients can call while its sender awaits the reply (SPEC Q44). */
-import type { Hold, Placed } from '../../../src/spec/group/group-histories.ts'
+import type { Hold, Overlap, Placed } from '../../../src/spec/group/group-histories.ts'
 
 /**
  * Carries out one `Hold`. It never keeps a step waiting: a message that a client or a stop turns out to need is let through, and
  * the next message after that step is held instead.
  */
 export class HeldMessage {
-  readonly #hold: Hold
+  readonly #hold: Hold | Overlap
   #skips: number
   #resume: ((wasHeld: boolean) => void) | undefined
   #isAwaited = false
 
-  constructor(hold: Hold) {
+  constructor(hold: Hold | Overlap) {
     this.#hold = hold
     this.#skips = hold.skips
   }

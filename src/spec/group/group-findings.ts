@@ -19,6 +19,7 @@ import {
   type GroupRun,
   type GroupService,
   type GroupStep,
+  isFault,
   isUpgraded,
   listClientCalls,
   listPeerCalls,
@@ -119,6 +120,10 @@ function eventText(step: Exclude<GroupStep, ClientCall>): string {
         : `*the replies from ${step.to} to ${step.from} get lost*`
     case 'hold':
       return `*a ${step.part === 'calls' ? 'message from' : 'reply to'} ${step.from.service.name} on ${step.from.peer} will be late*`
+    case 'overlap':
+      return '*the next call returns only after the one that follows it*'
+    case 'wait':
+      return '*a day passes*'
     case 'heal':
       return '*the network recovers*'
     case 'move':
@@ -151,7 +156,7 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
   const ofReads = new Set([...mixed.nested.values()].flat())
   const late = mixed.traces[steps.length]?.calls.filter((call) => !ofReads.has(call)) ?? []
   if (read === undefined && late.length === 0) return rows
-  const recovery = steps.findLast(({ do: kind }) => kind !== 'call' && kind !== 'move')?.do ?? 'heal'
+  const recovery = steps.findLast((step) => isFault(step) || step.do === 'heal')?.do ?? 'heal'
   const event = recovery === 'hold' ? 'the late message arrives' : 'the network recovers'
   const isNew = read?.object.service.isAdded === true
   const end = last === 'new' ? 'all peers upgrade' : 'all peers roll back'

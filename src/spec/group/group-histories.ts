@@ -57,6 +57,11 @@ export interface Hold {
   readonly isOvertaken: boolean
 }
 
+/** The next call awaits a late message, and returns only after the call that follows it. No law can compare such a history. */
+export interface Overlap extends Pick<Hold, 'part' | 'from' | 'skips'> {
+  readonly do: 'overlap'
+}
+
 export type Fault =
   | Hold
   | { readonly do: 'cut'; readonly peer: string }
@@ -72,7 +77,7 @@ export interface GroupMove {
   readonly phase: Phase
 }
 
-export type GroupStep = ClientCall | GroupMove | Fault | { readonly do: 'heal' }
+export type GroupStep = ClientCall | GroupMove | Fault | Overlap | { readonly do: 'heal' | 'wait' }
 
 export interface GroupHistory {
   /** The phase of all objects in the uniform run. The clients are written for that version. */
@@ -126,6 +131,8 @@ export interface RunningGroup {
   /** Stops an object and starts it in a phase, which may be its present one. */
   move(object: Placed, phase: Phase, seed: number): Promise<Response>
   call(call: ClientCall): Promise<Response>
+  /** Runs a call until its message is held. The returned function releases that message, and awaits the response. */
+  begin(call: ClientCall, overlap: Overlap): Promise<() => Promise<Response>>
   setFault(fault: Fault | undefined): void
   readonly isHolding: boolean
   /** Advances the clock in jumps, until a message gets held. The timers that are due fire once after each jump. */
@@ -245,6 +252,9 @@ class Player {
   readonly #seed: number
   #pending: Trace[] = []
   #starts = 0
+  #overlap: Overlap | undefined
+  /** Finishes the first call of an overlap. */
+  #finishCall: (() => Promise<void>) | undefined
 
   constructor(setup: GroupSetup, history: GroupHistory, isMixed: boolean, options: PlayOptions) {
     this.#setup = setup
@@ -276,12 +286,20 @@ class Player {
 
   async #perform(step: GroupStep, next: GroupStep | undefined): Promise<void> {
     const group = this.#group
+    const overlap = this.#overlap
+    this.#overlap = step.do === 'overlap' ? step : undefined
+    if (step.do === 'overlap') return
     if (isFault(step)) return group.setFault(step)
+    const startsTwoCalls = step.do === 'call' && next?.do === 'call'
+    if (overlap !== undefined && startsTwoCalls) return await this.#begin(step, overlap)
     const isRead = step.do === 'call' && step.method.kind === 'observer'
-    if (isRead && this.#options.delaysReads === true) await this.#pass([LONGEST_INTERVAL_MS, ...STEP_JUMPS_MS])
+    const isDelayed = isRead && this.#options.delaysReads === true
+    if (isDelayed || step.do === 'wait') await this.#pass([LONGEST_INTERVAL_MS, ...STEP_JUMPS_MS])
     if (step.do === 'heal') group.setFault(undefined)
     else if (step.do === 'call') await this.#call(step)
-    else await this.#move(step.object, this.#isMixed ? step.phase : this.#history.uniform)
+    else if (step.do === 'move') await this.#move(step.object, this.#isMixed ? step.phase : this.#history.uniform)
+    await this.#finishCall?.()
+    this.#finishCall = undefined
     const movesTogether = step.do === 'move' && next?.do === 'move'
     if (group.isHolding) await this.#passWhileHeld(next)
     else if (!movesTogether) await this.#pass(STEP_JUMPS_MS)
@@ -315,11 +333,21 @@ class Player {
     return new Map(objects.map((object) => [object, this.#group.entries(object)]))
   }
 
-  async #call(call: ClientCall): Promise<void> {
-    const made = this.#isMixed ? asMixed(call) : call
+  #asMade(call: ClientCall): ClientCall {
     const seed = this.#options.isReseeded === true ? call.seed + OTHER_SEED : call.seed
+    return { ...(this.#isMixed ? asMixed(call) : call), seed }
+  }
+
+  async #begin(call: ClientCall, overlap: Overlap): Promise<void> {
+    const respond = await this.#group.begin(this.#asMade(call), overlap)
+    this.#finishCall = () => this.#call(call, respond)
+    // Two calls in one millisecond might get the same id.
+    this.#expect(await this.#group.pass([1], this.#seed))
+  }
+
+  async #call(call: ClientCall, respond = () => this.#group.call(this.#asMade(call))): Promise<void> {
     this.#pending.push(this.#group.takeTrace())
-    const response = await this.#group.call({ ...made, seed })
+    const response = await respond()
     this.#pending.push(this.#group.takeTrace())
     // Old clients ignore the new fields that a form passes through.
     const isOld = response.kind === 'value' && call.level === call.object.service.levels.old

@@ -41,6 +41,9 @@ type Side = GroupHistory['uniform']
 
 const RACE_SHARE = 0.4
 const OVERTAKEN_SHARE = 0.3
+const OVERLAP_SHARE = 0.25
+/** The share of the histories without a race in which a day passes before one step, so that leases and offers expire. */
+const WAIT_SHARE = 0.3
 /** The histories with odd numbers come on top of the others. */
 const ODD_SHARE = 0.5
 /** The share of the histories in which all peers upgrade first, so that only the new code runs. */
@@ -60,6 +63,12 @@ function listExcluded({ objects }: GroupSetup, own: GroupService): string[] {
         .map(({ name }) => titleOf(service, name, level))
     )
   )
+}
+
+function withWait(history: GroupHistory, draws: Generator): GroupHistory {
+  const places = history.steps.flatMap((step, at) => (step.do === 'call' ? [at] : [])).slice(1)
+  if (places.length === 0) return history
+  return { ...history, steps: history.steps.toSpliced(draws.pick(places), 0, { do: 'wait' }) }
 }
 
 /** The search for one class. It ends at the first finding that fails the check. */
@@ -92,8 +101,14 @@ class InvariantSearch {
     const scripts = await explore(explorer, init, this.service.isAdded ? ['new'] : undefined)
     const upgrades = new UpgradeGenerator(setup, draws, explorer, scripts)
     const races = new RaceGenerator(setup, draws, explorer, scripts)
-    this.#next = () =>
-      (draws.chance(RACE_SHARE) ? races.next(draws.chance(OVERTAKEN_SHARE)) : undefined) ?? upgrades.next()
+    this.#next = () => {
+      const overlap = draws.chance(OVERLAP_SHARE) ? races.nextOverlap() : undefined
+      if (overlap !== undefined) return overlap
+      const race = draws.chance(RACE_SHARE) ? races.next(draws.chance(OVERTAKEN_SHARE)) : undefined
+      if (race !== undefined) return race
+      const history = upgrades.next()
+      return history !== undefined && draws.chance(WAIT_SHARE) ? withWait(history, draws) : history
+    }
     this.obstacle ??= explorer.failure?.text
   }
 

@@ -1,5 +1,5 @@
 /**
- * Generates the histories in which clients write while a background message is held (SPEC Q44). In all other histories a message is
+ * Generates the histories in which clients write while a message is held (SPEC Q44, Q50). In all other histories a message is
  * delivered or fails at once, so code that reads its state, awaits another peer and then writes never meets a change.
  */
 import type { Generator } from '../../prng.ts'
@@ -14,6 +14,7 @@ import {
   isRemote,
   listClientCalls,
   listMoves,
+  type Overlap,
   type PeerCall,
   type Placed
 } from './group-histories.ts'
@@ -44,6 +45,9 @@ const sendsFrom = ({ traffic }: Write, sender: Placed): PeerCall[] =>
 /** A method may also start a message without awaiting it, which a script cannot tell from one that it awaits. */
 const listMessages = (write: Write): PeerCall[] => (queues(write) ? write.background : write.traffic).filter(isRemote)
 
+const listAwaited = ({ traffic, background }: Write): PeerCall[] =>
+  traffic.filter((one) => isRemote(one) && !background.includes(one))
+
 function isRelated(first: Write, { call }: Write): boolean {
   const named = listLeaves([first.call.args, ...listMessages(first).map(({ args }) => args)])
   return listLeaves(call.args).some((leaf) => typeof leaf === 'string' && named.includes(leaf))
@@ -53,6 +57,7 @@ export class RaceGenerator {
   readonly #setup: GroupSetup
   readonly #draws: Generator
   readonly #explorer: Explorer
+  readonly #writes: readonly Write[]
   readonly #senders: readonly Write[]
   readonly #related: readonly Omit<Race, 'sender'>[]
 
@@ -65,7 +70,8 @@ export class RaceGenerator {
       return writes.map((one, at) => ({ ...one, script, before: writes.slice(0, at).map(({ call }) => call) }))
     })
     const sends = (one: Write): boolean => listMessages(one).length > 0
-    this.#senders = byScript.flat().filter(sends)
+    this.#writes = byScript.flat()
+    this.#senders = this.#writes.filter(sends)
     this.#related = byScript.flatMap((writes) =>
       writes.flatMap((first, at) => {
         const later = sends(first) ? writes.slice(at + 1) : []
@@ -87,6 +93,36 @@ export class RaceGenerator {
     const { first, second, sender } = isRelatedRace ? this.#pickRelated() : this.#pickSenders()
     const skips = draws.chance(0.7) ? 0 : draws.below(Math.min(sendsFrom(first, sender).length, MAX_SKIPS))
     const hold: Hold = { do: 'hold', part: draws.chance(0.5) ? 'calls' : 'replies', from: sender, skips, isOvertaken }
+    return this.#compose({ first, second, sender }, hold)
+  }
+
+  /**
+   * The second write is made while the client of the first one still waits. It is any write of the same script to the waiting object,
+   * so it may also repeat the first one or an earlier one.
+   * @returns undefined if no client awaits a message
+   */
+  nextOverlap(): GroupHistory | undefined {
+    const draws = this.#draws
+    const waiting = Map.groupBy(
+      this.#senders.filter((one) => listAwaited(one).length > 0),
+      ({ behaviour }) => behaviour
+    )
+    if (waiting.size === 0) return undefined
+    const first = draws.pick(draws.pick([...waiting.values()]))
+    const messages = listAwaited(first)
+    const message = draws.pick(messages)
+    const sender = message.from.object
+    const skips = messages.filter(({ from }) => from.object === sender).indexOf(message)
+    const rivals = this.#writes.filter((one) => one.script === first.script && one.call.object === sender)
+    const related = rivals.filter((one) => isRelated(first, one))
+    const pool = related.length > 0 && draws.chance(0.7) ? related : [first, ...rivals]
+    const second = draws.pick(draws.pick([...Map.groupBy(pool, ({ call }) => call.method).values()]))
+    const part = draws.chance(0.5) ? 'calls' : 'replies'
+    return this.#compose({ first, second, sender }, { do: 'overlap', part, from: sender, skips })
+  }
+
+  #compose({ first, second, sender }: Race, hold: Hold | Overlap): GroupHistory {
+    const draws = this.#draws
     const earlier = new Set([...first.before, ...second.before.filter((one) => one !== first.call)])
     // A call with the seed of an earlier one would have its id.
     const isRepeated = earlier.has(second.call) || second.call === first.call

@@ -45,6 +45,39 @@ describe('Q50: the invariants of the author', function () {
     assert.match(out, /credit\(.*\)@1 ⇒ (executed, but the reply is )?held\n +client → .*pay\(/)
   })
 
+  it('stops a method that stores what it has read before it awaited another peer', async () => {
+    const transfer = (debit: string) => ({
+      code: FIRST.code.replace("deposit: 'mutator',", "$& transfer: { kind: 'mutator', concurrent: true },").replace(
+        '  queue(',
+        `async transfer(from: string, to: string): Promise<void> {
+          const before = this.balance(from)
+          await this.at(this.context.members().find((one) => !one.self).peer).balance(to)
+          await this.context.self.refund(from, ${debit})
+          await this.context.self.refund(to, 1)
+        }
+        queue(`
+      ),
+      fields: ALL_RESERVED
+    })
+    assert.deepEqual(outline(await project.check(transfer('-1'))), [true])
+    const report = await project.check(transfer('before - 1 - this.balance(from)'))
+    assert.deepEqual(outline(report), [false, 'broken invariant'])
+    assert.ok(report.findings[0]!.history.some(({ step }) => step.includes('returns only after')))
+  })
+
+  it('stops a method that is wrong only after something has expired', async () => {
+    const code = classOf(
+      { offer: 'mutator', accept: 'mutator', isSound: 'observer' },
+      `static invariants = ['isSound']
+      offer(): void { this.state.put('until', Date.now() + 36_000_000) }
+      accept(): void { this.state.put('late', Date.now() > (this.state.get('until') ?? Infinity)) }
+      isSound(): boolean { return this.state.get('late') !== true }`
+    )
+    const report = await project.check({ code })
+    assert.deepEqual(outline(report), [false, 'broken invariant'])
+    assert.ok(report.findings[0]!.history.some(({ step }) => step === '*a day passes*'))
+  })
+
   it('asks the first version, whose clients leave the reserved methods alone', async () => {
     const right = await project.check(FIRST)
     assert.deepEqual([...outline(right), right.invariants!.mutators], [true, ['deposit', 'pay']])
