@@ -116,7 +116,9 @@ export class RaceGenerator {
     const rivals = this.#writes.filter((one) => one.script === first.script && one.call.object === sender)
     const related = rivals.filter((one) => isRelated(first, one))
     const pool = related.length > 0 && draws.chance(0.7) ? related : [first, ...rivals]
-    const second = draws.pick(draws.pick([...Map.groupBy(pool, ({ call }) => call.method).values()]))
+    const rival = draws.pick(draws.pick([...Map.groupBy(pool, ({ call }) => call.method).values()]))
+    // The writes between the two would use up the ids that the rival names.
+    const second = { ...rival, before: [] }
     const part = draws.chance(0.5) ? 'calls' : 'replies'
     return this.#compose({ first, second, sender }, { do: 'overlap', part, from: sender, skips })
   }
