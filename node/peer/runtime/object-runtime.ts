@@ -585,7 +585,7 @@ export async function importDefault(module: string): Promise<any> {
   throw new Error(`${module} has no default export that is a class or function; add one with "export default"`)
 }
 
-type CallArguments = [
+export type CallArguments = [
   version: number,
   method: string,
   callId: string,

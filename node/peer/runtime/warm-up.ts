@@ -11,7 +11,7 @@ import { Encoded } from '../../base/encoding/encoded-value.ts'
 import { ObjectState } from '../../base/sqlite/object-state.ts'
 import type { LinkPlan } from '../process-protocol/host.ts'
 import { IpcChannel } from '../process-protocol/ipc.ts'
-import { callHandlers, newCallId, ObjectRuntime, type RuntimeOutward } from './object-runtime.ts'
+import { type CallArguments, callHandlers, newCallId, ObjectRuntime, type RuntimeOutward } from './object-runtime.ts'
 
 /** Enough calls for V8 to optimize the code. */
 const CALLS = 500
@@ -57,8 +57,26 @@ async function runCalls(runtime: ObjectRuntime): Promise<void> {
     ...ends,
     handlers: callHandlers(() => runtime)
   })
-  const call = (method: string) =>
-    daemon.request('call', 1, method, 'a', false, 1e6, null, false, null, true, 'a', false, Encoded.of(['x']))
+  const call = (method: string): Promise<unknown> => {
+    const args = Encoded.of(['x'])
+    const fields: CallArguments = [
+      1,
+      method,
+      'a',
+      false,
+      1e6,
+      null,
+      false,
+      null,
+      true,
+      'a',
+      false,
+      'a',
+      'program',
+      args
+    ]
+    return daemon.request('call', ...fields)
+  }
   await call('change')
   for (let done = 0; done < CALLS; done += AT_ONCE)
     await Promise.all(Array.from({ length: AT_ONCE }, () => call('look')))
