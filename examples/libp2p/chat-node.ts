@@ -62,7 +62,11 @@ export async function startNode(name: string) {
   async function serveAll(): Promise<void> {
     const served = fleet.versionVectors()[node.peerId.toString()]?.['Chat']
     if (served === undefined || served.version === 0) return
-    for (let version = served.lowest; version <= served.highest; version++) await serve(version)
+    for (const { version, aborted } of fleet.status().log) {
+      const isServed = served.lowest <= version && version <= served.highest
+      // An undone version would still run as an adapter, with its bugs.
+      await (isServed && !aborted ? serve(version) : node.unhandle(`/chat/${version}.0.0`))
+    }
   }
 
   fleet.addEventListener('version:installed', serveAll)
