@@ -21,6 +21,13 @@ const TRANSFORM = `export default function transform ({ old, new: next }) {
   for (const [key, value] of old.state.entries({ prefix: '' })) next.state.put(key, value)
 }
 `
+const ADAPTER = `export default class Adapter {
+  static methods = { get: 'observer', put: 'mutator' }
+  constructor (context) { this.context = context }
+  get () { return this.context.delegate.get() }
+  put (value) { return this.context.delegate.put(value) }
+}
+`
 
 export interface MadeUpgrade {
   envelope: Envelope<Manifest>
@@ -44,7 +51,8 @@ export async function makeUpgrade(
   { trust, release }: TestFleet,
   before: MadeUpgrade[],
   beside: ReadonlyMap<string, Uint8Array>,
-  schedule: Schedule
+  schedule: Schedule,
+  hasAdapters = false
 ): Promise<MadeUpgrade> {
   const version = before.length + 1
   const text = (written: string) => new TextEncoder().encode(written)
@@ -52,17 +60,23 @@ export async function makeUpgrade(
     ['package.json', text('{"type":"module"}\n')],
     ['object.js', text(OBJECT)],
     ['transform.js', text(TRANSFORM)],
+    ...(hasAdapters ? [['adapter.js', text(ADAPTER)] as const] : []),
     ...beside
   ])
   const bundle = await createArchive(files)
+  const type: ClassUpgrade['interface'] = {
+    methods: { get: { kind: 'observer' }, put: { kind: 'mutator' } },
+    calls: {}
+  }
+  const adapter = hasAdapters ? { module: 'adapter.js', interface: type, intercepts: [] } : null
   const own: ClassUpgrade = {
     from: version === 1 ? null : CLASS,
     to: CLASS,
     object: 'object.js',
-    interface: { methods: { get: { kind: 'observer' }, put: { kind: 'mutator' } }, calls: {} },
+    interface: type,
     transform: version === 1 ? null : 'transform.js',
-    future: null,
-    past: null,
+    future: adapter,
+    past: adapter,
     schedule
   }
   const manifest: Manifest = {

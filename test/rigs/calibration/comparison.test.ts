@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { renderSvg } from '../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
-import { compare, plotOf, quantileOf, tableOf } from './comparison.ts'
-import { simulate } from './simulated.ts'
+import { compare, compareCalls, plotOf, quantileOf, tableOf } from './comparison.ts'
+import { simulate, simulateCalls } from './simulated.ts'
 import type { Run } from './timed-rollouts.ts'
 
 const times = (count: number, stepMs: number) => Array.from({ length: count }, (_, index) => (index + 1) * stepMs)
@@ -42,6 +42,26 @@ describe('scripts/validate --real', () => {
       ]
     )
     assert.match(tableOf(compare([runOf(100)], [runOf(120)])), /informed p50 +500 +600 +\+20\.0 % +± 15 % +OUTSIDE/)
+  })
+
+  it('a share of the calls may deviate by 30 %, and a share that only the simulator has is outside', () => {
+    const verdicts = (adapted: number, retried: number): boolean[] =>
+      compareCalls([{ calls: 100, adapted: 10, retried: 0 }], [{ calls: 1000, adapted, retried }]).map(
+        (one) => one.isWithin
+      )
+    assert.deepEqual([...verdicts(129, 0), ...verdicts(131, 1)], [true, true, false, false])
+  })
+
+  it('simulated peers that share their CPUs are informed later', async () => {
+    const [[alone], [sharing]] = (await Promise.all(
+      [undefined, { count: 1, entryMs: 100 }].map((cpus) => simulate(fleet, immediateSchedule, 1, cpus))
+    )) as [Run[], Run[]]
+    assert.ok(alone!.informed.at(-1)! < 100 && sharing!.informed.at(-1)! >= 500, `${sharing!.informed}`)
+  })
+
+  it('adapters serve a part of the simulated calls during a roll-out', async () => {
+    const [totals] = await simulateCalls(fleet, immediateSchedule, 1)
+    assert.ok(totals!.adapted > 0 && totals!.adapted < totals!.calls, JSON.stringify(totals))
   })
 
   it('real and simulated times are drawn in one plot', () => {

@@ -1,9 +1,10 @@
-/** Compares real and simulated timings. It computes percentiles over all runs, and the deviation of the simulated percentiles. */
+/** Compares real and simulated timings and calls. It computes percentiles over all runs, and the deviation of the simulated percentiles. */
 
+import { sum } from '../../../sim/numbers.ts'
 import type { Plot } from '../../../sim/report/svg-plot.ts'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { STEPS, type Step } from '../../harness/observer.ts'
-import type { Run } from './timed-rollouts.ts'
+import type { CallTotals, Run } from './timed-rollouts.ts'
 
 /** The maximum deviation of a simulated percentile, as a fraction of the real percentile. */
 export const BOUNDS = { p50: 0.15, p95: 0.3 } as const
@@ -44,16 +45,45 @@ export function compare(real: readonly Run[], simulated: readonly Run[]): Compar
   })
 }
 
+/** The maximum deviation of a simulated share of the calls, as a fraction of the real share. */
+const SHARE_BOUND = 0.3
+
+export interface ComparedShare extends Pick<Compared, 'deviation' | 'isWithin'> {
+  of: 'adapted' | 'retried'
+  real: number
+  simulated: number
+}
+
+export function compareCalls(realRuns: readonly CallTotals[], simulatedRuns: readonly CallTotals[]): ComparedShare[] {
+  return (['adapted', 'retried'] as const).map((of) => {
+    const shareIn = (runs: readonly CallTotals[]): number =>
+      sum(runs.map((run) => run[of])) / sum(runs.map(({ calls }) => calls))
+    const real = shareIn(realRuns)
+    const simulated = shareIn(simulatedRuns)
+    const deviation = simulated === real ? 0 : simulated / real - 1
+    return { of, real, simulated, deviation, isWithin: Math.abs(deviation) <= SHARE_BOUND }
+  })
+}
+
+const judge = ({ deviation, isWithin }: Pick<Compared, 'deviation' | 'isWithin'>, bound: number): string[] => [
+  `${deviation < 0 ? '' : '+'}${(deviation * 100).toFixed(1)} %`,
+  `± ${bound * 100} %`,
+  isWithin ? 'within' : 'OUTSIDE'
+]
+
+export function callTableOf(compared: readonly ComparedShare[]): string {
+  const percent = (share: number): string => (100 * share).toFixed(2)
+  const rows = compared.map((one) => [one.of, percent(one.real), percent(one.simulated), ...judge(one, SHARE_BOUND)])
+  return aligned([['% of the calls', 'real', 'simulated', 'deviation', 'bound', ''], ...rows])
+}
+
 export function tableOf(compared: readonly Compared[]): string {
   const ms = (value: number) => value.toFixed(value < 100 ? 1 : 0)
-  const percent = (share: number) => `${share < 0 ? '' : '+'}${(share * 100).toFixed(1)} %`
-  const rows = compared.map(({ step, percentile, realMs, simulatedMs, deviation, isWithin }) => [
-    `${step} ${percentile}`,
-    ms(realMs),
-    ms(simulatedMs),
-    percent(deviation),
-    `± ${BOUNDS[percentile] * 100} %`,
-    isWithin ? 'within' : 'OUTSIDE'
+  const rows = compared.map((one) => [
+    `${one.step} ${one.percentile}`,
+    ms(one.realMs),
+    ms(one.simulatedMs),
+    ...judge(one, BOUNDS[one.percentile])
   ])
   return aligned([['ms after acceptance', 'real', 'simulated', 'deviation', 'bound', ''], ...rows])
 }

@@ -1,10 +1,10 @@
 /**
- * `scripts/validate --real` runs the same upgrades on real peers and in the simulator, and fails if a percentile is outside its
- * bound. The peers share the CPUs of one machine, which a fleet does not, so their links are slow enough to be the limit.
+ * `scripts/validate --real` runs the same upgrades on real peers and in the simulator, and fails if a percentile or a share of the
+ * calls is outside its bound. The peers share the CPUs of one machine, so their links are slow enough to limit the downloads.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
-import { loadavg } from 'node:os'
+import { availableParallelism, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -12,9 +12,9 @@ import { renderSvg } from '../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { installLineTools } from '../../harness/line.ts'
-import { compare, plotOf, tableOf } from './comparison.ts'
-import { simulate } from './simulated.ts'
-import { type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
+import { callTableOf, compare, compareCalls, plotOf, quantileOf, tableOf } from './comparison.ts'
+import { simulate, simulateCalls } from './simulated.ts'
+import { type CallTotals, type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
 
 const REST_MS = 2_000
 /** These upgrades are not compared. They install the object, and let the peers load and compile their code. */
@@ -68,8 +68,27 @@ process.execArgv.push('--external-memory-accounted-in-global-limit', '--external
 // Keep the data in memory if possible. Otherwise all peers would contend for one disk, which is not being compared.
 if (existsSync('/dev/shm')) process.env.TMPDIR = '/dev/shm'
 
-/** Returns the runs of each schedule, and the share of the time in which a peer waited for a CPU. */
-async function play(): Promise<{ real: Record<string, Run[]>; cpuWaitShare: number }> {
+interface Played {
+  real: Record<string, Run[]>
+  called: Record<string, CallTotals[]>
+  /** The share of the time in which a peer waited for a CPU. */
+  cpuWaitShare: number
+  /** The median CPU time in which a peer verifies and stores an entry. */
+  entryMs: number
+}
+
+/** The delay of the injecting peer shifts all times of a run, so the few real runs take their sources from the whole range. */
+async function repeat<Result>(name: string, play: (place: number) => Promise<Result>): Promise<Result[]> {
+  const results: Result[] = []
+  for (let run = 0; run < runs; run++) {
+    await delay(REST_MS)
+    results.push(await play((run + 0.5) / runs))
+    say(`${name}, real run ${run + 1} of ${runs}`)
+  }
+  return results
+}
+
+async function play(): Promise<Played> {
   await using rollouts = await TimedRollouts.create(fleet)
   if (rollouts === undefined) refuse('This process may not create network namespaces. Run the script as root on Linux.')
   await rollouts.start()
@@ -78,25 +97,37 @@ async function play(): Promise<{ real: Record<string, Run[]>; cpuWaitShare: numb
   const begunMs = performance.now()
   const waitedMs = rollouts.readCpuWaitMs()
   const real: Record<string, Run[]> = {}
-  for (const [name, schedule] of chosen) {
-    real[name] = []
-    for (let run = 0; run < runs; run++) {
-      await delay(REST_MS)
-      real[name].push(await rollouts.upgrade(schedule))
-      say(`${name}, real run ${run + 1} of ${runs}`)
-    }
+  const entriesMs: number[] = []
+  for (const [name, schedule] of chosen)
+    real[name] = await repeat(name, async (place) => {
+      const run = await rollouts.upgrade(schedule, place)
+      entriesMs.push(...(await rollouts.readEntryCpuMs()))
+      return run
+    })
+  const cpuWaitShare = (rollouts.readCpuWaitMs() - waitedMs) / (performance.now() - begunMs)
+  const called: Record<string, CallTotals[]> = {}
+  for (const [name, schedule] of chosen)
+    called[name] = await repeat(`${name} with calls`, (place) => rollouts.upgradeUnderCalls(schedule, place))
+  return {
+    real,
+    called,
+    cpuWaitShare,
+    entryMs: quantileOf(
+      entriesMs.sort((a, b) => a - b),
+      0.5
+    )
   }
-  return { real, cpuWaitShare: (rollouts.readCpuWaitMs() - waitedMs) / (performance.now() - begunMs) }
 }
 
 installLineTools()
 const loadBefore = loadavg()[0]!
-const { real, cpuWaitShare } = await play()
+const { real, called, cpuWaitShare, entryMs } = await play()
 const loadAverage = [loadBefore, loadavg()[0]!]
 const scenarios = []
 for (const [name, schedule] of chosen) {
-  const simulated = await simulate(fleet, schedule, SEEDS)
-  scenarios.push({ name, compared: compare(real[name]!, simulated), real: real[name]!, simulated })
+  const simulated = await simulate(fleet, schedule, SEEDS, { count: availableParallelism(), entryMs })
+  const shares = compareCalls(called[name]!, await simulateCalls(fleet, schedule, SEEDS))
+  scenarios.push({ name, compared: compare(real[name]!, simulated), shares, real: real[name]!, simulated })
 }
 const report = {
   ...fleet,
@@ -104,7 +135,8 @@ const report = {
   overMs,
   loadAverage,
   cpuWaitShare,
-  scenarios: scenarios.map(({ name, compared }) => ({ name, compared }))
+  entryMs,
+  scenarios: scenarios.map(({ name, compared, shares }) => ({ name, compared, shares }))
 }
 if (values.out !== undefined) {
   await mkdir(values.out, { recursive: true })
@@ -122,6 +154,9 @@ else {
   console.log(
     `load average ${loadAverage.join(' to ')}, and the peers waited for a CPU ${(100 * cpuWaitShare).toFixed(1)}% of the time`
   )
-  for (const { name, compared } of scenarios) console.log(`\n${name}\n${tableOf(compared)}`)
+  console.log(`a peer needed ${entryMs.toFixed(1)} ms of CPU time to verify and store an entry`)
+  for (const { name, compared, shares } of scenarios)
+    console.log(`\n${name}\n${tableOf(compared)}\n${callTableOf(shares)}`)
 }
-if (scenarios.some(({ compared }) => compared.some((one) => !one.isWithin))) process.exitCode = 1
+if (scenarios.some(({ compared, shares }) => [...compared, ...shares].some((one) => !one.isWithin)))
+  process.exitCode = 1

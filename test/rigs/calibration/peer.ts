@@ -1,12 +1,72 @@
 /** One real peer of the comparison, run by a `Worker` in a network namespace. Its object runs in the same process. */
+
+import { randomInt } from 'node:crypto'
+import { subscribe } from 'node:diagnostics_channel'
 import { createClient } from '../../../node/index.ts'
 import { openUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
+import type { RoutedRequest } from '../../../node/peer/calls/router.ts'
 import type { RunningPeer } from '../../../node/peer/daemon/daemon.ts'
+import { TURNS, type Turn } from '../../../node/peer/daemon/loop-trace.ts'
+import { CallError } from '../../../src/errors.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { type Moment, Observer } from '../../harness/observer.ts'
+import { CLASS } from '../../harness/sized-upgrades.ts'
 
 const observer = new Observer()
 let peer: RunningPeer | undefined
+let runningVersion = 0
+let calling: NodeJS.Timeout | undefined
+let calls: Promise<MadeCall>[] = []
+/** The CPU time of the main thread at the end of the last turn, and how much it has needed from there to store the last entry. */
+const cpu = { turnMs: 0, entryMs: 0 }
+
+subscribe(TURNS, (message) => {
+  const { events, put } = message as Turn
+  const { user, system } = process.threadCpuUsage()
+  const usedMs = (user + system) / 1000
+  if (put.some((key) => key.startsWith('entry/'))) cpu.entryMs = usedMs - cpu.turnMs
+  cpu.turnMs = usedMs
+  for (const event of events)
+    if (event.type === 'done' && event.command === 'serve' && event.ok) runningVersion = event.version
+})
+
+export interface MadeCall {
+  /** When the call began, in Unix milliseconds. */
+  at: number
+  attempts: number
+}
+
+export const readEntryCpuMs = (): number => cpu.entryMs
+
+/** Calls random hosts, each time at the version that this peer runs. */
+export function startCalls(everyMs: number, timeoutMs: number): void {
+  const hosts = peer!.status().peers.map((one) => one.peer)
+  calling = setInterval(() => calls.push(call(hosts[randomInt(hosts.length)]!, timeoutMs)), everyMs)
+}
+
+async function call(host: string, timeoutMs: number): Promise<MadeCall> {
+  const made = { at: Date.now(), attempts: 0 }
+  const target = { class: CLASS, version: runningVersion, to: { peer: host }, timeoutMs }
+  const request: RoutedRequest = { ...target, method: 'put', args: [1], onAttempt: () => made.attempts++ }
+  await peer!.call(request).catch((error: unknown) => {
+    // A callee whose download takes longer than the call's deadline fails it, in the simulator too.
+    const isLate = error instanceof CallError && ['Unavailable', 'DeadlineExceeded'].includes(error.name)
+    if (!isLate) throw error
+  })
+  return made
+}
+
+/** Returns the calls since `startCalls`, when all of them have ended. */
+export async function stopCalls(): Promise<MadeCall[]> {
+  clearInterval(calling)
+  const made = await Promise.all(calls)
+  calls = []
+  return made
+}
+
+/** Returns how many calls of other peers an adapter has served on this peer since its start. */
+export const countAdapted = (): number =>
+  peer!.status().answered.reduce((sum, { version, running, count }) => sum + (version === running ? 0 : count), 0)
 
 /** @returns the peer's addresses */
 export async function start(configuration: Record<string, unknown>, rootBytes: Uint8Array): Promise<string[]> {

@@ -19,5 +19,7 @@ describe('scripts/validate --real, with real peers (network namespaces)', () => 
       assert.ok(run.informed.at(-1)! <= run.fetched.at(-1)! && run.fetched.at(-1)! <= run.upgraded.at(-1)!)
       assert.ok(run.fetched.at(-1)! > copyMs, `${run.fetched}`)
     }
+    const totals = await rollouts.upgradeUnderCalls(immediateSchedule)
+    assert.ok(totals.adapted > 0 && totals.adapted < totals.calls, JSON.stringify(totals))
   }).timeout(180_000)
 })

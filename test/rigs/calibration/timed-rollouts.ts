@@ -2,11 +2,11 @@
  * Repeatedly upgrades real peers, each behind a link of its own with a delay and a limited rate. For each run, it records when
  * each peer learned of the upgrade, fetched the bundle, and finished upgrading.
  */
-import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { writeUpgradeFile } from '../../../node/peer/bundles/upgrade-file.ts'
+import { sum } from '../../../sim/numbers.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { HostNetwork } from '../../harness/host-network.ts'
@@ -23,6 +23,16 @@ export const MAX_PEERS = 254
 
 /** For each step, the times at which the peers completed it, in milliseconds since the upgrade was accepted, in ascending order. */
 export type Run = Record<Step, number[]>
+
+/** The calls of the whole fleet. The deadline is the simulator's default. */
+export const CALLS = { perSecond: 20, deadlineMs: 5_000 }
+
+/** The calls that began between the acceptance of an upgrade and the last peer's upgrade, and what became of some of them. */
+export interface CallTotals {
+  calls: number
+  adapted: number
+  retried: number
+}
 
 /** The description from which both the real and the simulated fleet are built. */
 export interface Fleet {
@@ -41,6 +51,8 @@ export class TimedRollouts {
   readonly #fleet: LiveFleet
   readonly #peers: Worker<typeof import('./peer.ts')>[] = []
   readonly #made: MadeUpgrade[] = []
+  /** The Unix time at which the last upgrade was accepted. */
+  #acceptedAt = 0
 
   private constructor(of: Fleet, network: HostNetwork, fleet: LiveFleet) {
     this.#of = of
@@ -81,15 +93,24 @@ export class TimedRollouts {
     await until('all peers know all', knowsAll, BOUND_MS)
   }
 
-  /** Injects one more upgrade, at a random peer as the simulator does, and waits until all peers run it. */
-  async upgrade(schedule: Schedule): Promise<Run> {
+  /**
+   * Injects one more upgrade, and waits until all peers run it.
+   * @param place a number from 0 to 1 that selects the injecting peer, whose delay grows with it
+   */
+  async upgrade(schedule: Schedule, place = 0.5, hasAdapters = false): Promise<Run> {
     const { peers, bundleBytes } = this.#of
-    const { envelope, piece } = await makeUpgrade(this.#fleet.keys, this.#made, ballast(bundleBytes), schedule)
+    const { envelope, piece } = await makeUpgrade(
+      this.#fleet.keys,
+      this.#made,
+      ballast(bundleBytes),
+      schedule,
+      hasAdapters
+    )
     const { version, bundle } = envelope.content
     const file = join(this.#fleet.directory, `${version}.upgrade`)
     const pieces = await Promise.all(bundle.pieces.map((_, index) => piece(index)))
     await writeUpgradeFile(file, envelope.bytes, pieces, bundle.length)
-    await this.#peers[randomInt(peers)]!.call.inject(file, this.#fleet.keys.rootBytes)
+    await this.#peers[Math.floor(place * peers)]!.call.inject(file, this.#fleet.keys.rootBytes)
 
     const moments: Moment[] = []
     const subject = { informed: version, fetched: bundle.sha256, upgraded: version }
@@ -103,6 +124,7 @@ export class TimedRollouts {
     await until(`all run version ${version}`, haveAllUpgraded, BOUND_MS, explain)
 
     const acceptedAt = Math.min(...reached('informed').map(({ at }) => at))
+    this.#acceptedAt = acceptedAt
     const after = (step: Step) =>
       reached(step)
         .map(({ at }) => Math.max(0, at - acceptedAt))
@@ -110,12 +132,34 @@ export class TimedRollouts {
     return { informed: after('informed'), fetched: after('fetched'), upgraded: after('upgraded') }
   }
 
+  /** Upgrades while the peers call each other. That connects all of them, so a later upgrade would spread faster than usual. */
+  async upgradeUnderCalls(schedule: Schedule, place = 0.5): Promise<CallTotals> {
+    const peers = this.#peers.map(({ call }) => call)
+    const countAdapted = async (): Promise<number> => sum(await Promise.all(peers.map((one) => one.countAdapted())))
+    const adaptedBefore = await countAdapted()
+    const everyMs = (1000 * peers.length) / CALLS.perSecond
+    for (const one of peers) {
+      await one.startCalls(everyMs, CALLS.deadlineMs)
+      await delay(everyMs / peers.length)
+    }
+    const { upgraded } = await this.upgrade(schedule, place, true)
+    const made = (await Promise.all(peers.map((one) => one.stopCalls()))).flat()
+    const during = made.filter(({ at }) => at >= this.#acceptedAt && at <= this.#acceptedAt + upgraded.at(-1)!)
+    const retried = during.filter(({ attempts }) => attempts > 1).length
+    return { calls: during.length, adapted: (await countAdapted()) - adaptedBefore, retried }
+  }
+
+  /** Returns the CPU time that each peer has needed to verify and store the last entry. */
+  readEntryCpuMs(): Promise<number[]> {
+    return Promise.all(this.#peers.map(({ call }) => call.readEntryCpuMs()))
+  }
+
   /** Returns how long the main thread of a peer has been ready to run without getting a CPU, on average. */
   readCpuWaitMs(): number {
     const waitsNs = this.#peers.map(({ process: { pid } }) =>
       Number(readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ')[1])
     )
-    return waitsNs.reduce((sum, one) => sum + one, 0) / waitsNs.length / 1e6
+    return sum(waitsNs) / waitsNs.length / 1e6
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
