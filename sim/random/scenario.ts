@@ -147,12 +147,13 @@ function drawWithoutTurns(seed: number, peers?: number): RandomScenario {
 }
 
 function drawCalls(random: Generator): CallOptions {
-  const perSecond = random.pick([0, 1, 4])
   return {
-    perSecond,
+    perSecond: random.pick([0, 1, 4]),
     deadlineMs: 5000,
     from: random.pick(['fleet', 'fleet', 'clients']),
-    idempotent: random.chance(0.3)
+    idempotent: random.chance(0.3),
+    // A peer serves the calls to its own group itself, so only a call that names a peer is sure to cross the network.
+    failover: random.chance(0.5)
   }
 }
 
