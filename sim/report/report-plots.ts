@@ -222,7 +222,7 @@ function service(points: readonly Point[]): Plot {
   return {
     name: 'service',
     title: 'Failed calls',
-    caption: 'The percentage of calls that timed out or were rejected, at the time when they ended.',
+    caption: 'The percentage of calls that failed or were rejected, at the time when they ended.',
     x: simulated,
     y: { label: 'calls', format: formatPercent },
     lines,

@@ -250,9 +250,14 @@ function legend(lines: readonly Line[], start: number, end: number, top: number)
     if (left + width > end && left > start) [left, row] = [start, row + 1]
     const x = left
     const y = top + row * LEGEND_ROW
+    const texts = wrap(name, (end - start - 14) / (0.9 * LETTER))
     left += width
+    row += texts.length - 1
     const square = `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/>`
-    return `${samples === undefined ? square : marker(index, x + 5, y + 5)}<text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
+    const written = texts.map(
+      (text, at) => `<text x="${(x + 14).toFixed(1)}" y="${y + 9 + at * LEGEND_ROW}">${escapeXml(text)}</text>`
+    )
+    return (samples === undefined ? square : marker(index, x + 5, y + 5)) + written.join('')
   })
   return { text: items.join(''), rows: row + 1 }
 }
