@@ -14,6 +14,8 @@ import { byObjectSchema, lenient } from './record.ts'
 export interface Baseline extends Figures {
   readonly version?: number | undefined
   readonly perSecond?: number | undefined
+  /** The rate without the requests for the health path, if there were any. */
+  readonly visitsPerSecond?: number | undefined
   /** The HTTP responses, with those that had a 4xx status as `failed`. */
   readonly clientErrors?: CallCounts | undefined
 }

@@ -57,7 +57,7 @@ export function ageAlarm(
  */
 export function findLastingTime(history: TrafficHistory, baseline: Baseline | undefined): number {
   if (!isDeserted(history)) return Number.POSITIVE_INFINITY
-  const overdueMs = (3 * LEAST_VISITS * 1000) / (baseline?.perSecond ?? 0)
+  const overdueMs = (3 * LEAST_VISITS * 1000) / (baseline?.visitsPerSecond ?? baseline?.perSecond ?? 0)
   const lastFailureAt = Math.max(...history.failedRoutes!.map(({ at }) => at))
   return lastFailureAt + shortened(Math.max(OUTAGE_MS, Math.min(overdueMs, MAX_SILENCE_MS)))
 }

@@ -244,7 +244,9 @@ export function nextBaseline(
   if (leaving.isReplaced && wasBad) return earlier
   const perSecond = roundRate((1000 * usual.calls) / usual.ms)
   const clientErrors = history.clientErrors && { clientErrors: usualClientErrors(history.clientErrors) }
-  return { ...figuresOf(usual), version: leaving.version, perSecond, ...clientErrors }
+  const { served, probes } = history
+  const visits = probes === undefined ? {} : { visitsPerSecond: roundRate(perSecond * (1 - probes / served)) }
+  return { ...figuresOf(usual), version: leaving.version, perSecond, ...visits, ...clientErrors }
 }
 
 export const roundRate = (perSecond: number): number => Number(perSecond.toPrecision(2))

@@ -61,6 +61,15 @@ describe('a higher error rate of a canary that has served requests', () => {
       assert.deepEqual(listHalts(shop.serve(10 * MINUTE, left)), [['errors', true]])
     })
 
+  it('S63: waits longer for a visitor on a site that gets mostly health checks', () => {
+    const visit: Requests = { 'GET /orders/7': [1, 200] }
+    const probed: Requests = { 'GET /health': [10, 200] }
+    const shop = new Shop(true, { ...probed, ...visit }).serve(5, BEFORE)
+    shop.serve(4, { ...probed, 'GET /orders/7': [200, 500] }, BEFORE)
+    assert.deepEqual(listHalts(shop.serve(1.5 * MINUTE, probed)), [['errors', false]])
+    assert.deepEqual(listHalts(shop.serve(5 * MINUTE, probed)), [['errors', true]])
+  })
+
   it('S63: rolls nothing back if the old version had failed too before the visitors left', () => {
     const shop = new Shop(true, BEFORE).serve(5, BEFORE).serve(4, { 'GET /orders/7': [200, 500] })
     assert.deepEqual(listHalts(shop.serve(6 * MINUTE, {})), [['shared-errors', false]])
