@@ -220,14 +220,14 @@ function refuseUnforced(
   }
   const finding =
     (isPacked ? forbidRollback(status, newest) : undefined) ??
-    `the rehearsal of version ${after.version} showed that older code does not work on the migrated data`
+    `the rehearsal of version ${after.version} showed that a rollback fails on the migrated data`
   const first = listVersionsOf(status, object).find(({ version }) => version > target.version)!
   const kept = isPacked ? `; ${describeKeptState(status, object, first.version)}` : ''
   return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}${also}`, {
     fix: [
       replaceVersion(status, newest.version, 'to keep the current data'),
       ...(isPacked ? offerRestore(status, first, 'if you need the old code') : []),
-      force(`if ${release} works on that data after all`),
+      force(`if the rollback to ${release}, with any "revert" command, works on that data after all`),
       option('repair', 'otherwise', step('restore a backup'))
     ]
   })

@@ -109,7 +109,7 @@ export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | 
       failed === upgrade.version
         ? 'its rehearsal'
         : `it ${failed! >= (upgrade.corrects ?? upgrade.version) ? 'corrects' : 'supersedes'} version ${failed}, whose rehearsal`
-    return `${rehearsal} showed that the previous code of ${irreversible} does not work on the migrated data`
+    return `${rehearsal} showed that the rollback of ${irreversible} fails on the migrated data`
   }
   const never = upgrade.servers.find(({ undo }) => undo === 'never')
   if (never !== undefined)

@@ -276,7 +276,7 @@ describe('U41 undo of an application', () => {
     refuses([GOOD, UNDONE, rollbackTo(1)], /is withdrawn: it has been undone or replaced;/)
     const crashing = { ...FAULTY, fault: { cause: 'crashes' as const, peers: [] } }
     refuses([GOOD, crashing, GOOD], /is faulty, because it crashes;/)
-    const both = /older code does not work.*Also, version 2 .* is faulty, because it crashes/
+    const both = /a rollback fails on the migrated data.*Also, version 2 .* is faulty, because it crashes/
     refuses([GOOD, crashing, GOOD, { irreversible: 3 }], both)
   })
 
