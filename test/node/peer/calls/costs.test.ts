@@ -320,6 +320,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       ...{ timeoutMs: z.int().min(0).max(86_400_000), observersOnly: z.boolean() },
       isFromRehearsal: z.literal(true).optional(),
       needsSharedData: z.literal(true).optional(),
+      via: z.literal('gateway').optional(),
       entry: z.string().length(16).optional(),
       position: z
         .string()

@@ -391,7 +391,8 @@ describe('the object supervisor', () => {
   it('H15: if the rounds do not get shorter, the core is told how long the pause will be', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     stage.backlog = 1000
-    const [, short] = await stage.run(start, warm)
+    await stage.run(start)
+    const [short] = await stage.run(warm)
     assert.partialDeepStrictEqual(short, { command: 'warm', ok: true })
     const { now } = performance
     // Make each round appear to take 5 s.
@@ -403,7 +404,8 @@ describe('the object supervisor', () => {
   })
 
   it('an object that dies just before it is drained counts as drained', async () => {
-    await stage.run(start, warm)
+    await stage.run(start)
+    await stage.run(warm)
     await stage.processes[0]!.kill()
     const told = await stage.run(drain, transform, prove, serve)
     assert.deepEqual(
@@ -414,7 +416,8 @@ describe('the object supervisor', () => {
   })
 
   it('the exit of a process is reported both after its health check and while it serves', async () => {
-    await stage.run(start, warm, drain, transform, prove)
+    await stage.run(start)
+    await stage.run(warm, drain, transform, prove)
     await stage.processes[1]!.kill()
     const told = await stage.run(serve)
     assert.ok(told.some((event) => event.type === 'died' && event.attempt === 2))
@@ -446,7 +449,8 @@ describe('the object supervisor', () => {
   })
 
   it('calls that had not started when their object was stopped are answered by its successor', async () => {
-    await stage.run(start, warm)
+    await stage.run(start)
+    await stage.run(warm)
     stage.processes[0]!.busy = true
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 })
     await stage.run(drain, transform, prove, serve)
@@ -468,7 +472,8 @@ describe('the object supervisor', () => {
   it('a lack of space is detected before the old object stops, and is not blamed on the version', async () => {
     const scarce = new Stage(directory, { reserveBytes: Number.MAX_SAFE_INTEGER })
     await mkdir(join(directory, OBJECT, '1'), { recursive: true })
-    const [, told] = await scarce.run(start, warm)
+    await scarce.run(start)
+    const [told] = await scarce.run(warm)
     assert.ok(told?.type === 'done' && !told.ok && told.again === true, JSON.stringify(told))
     assert.match(told.reason, /free up some space/)
     assert.equal(await scarce.hosting.call(OBJECT, call), NULL)
@@ -517,8 +522,16 @@ describe('the object supervisor', () => {
     assert.partialDeepStrictEqual((await told)[0], { ok: false, again: true, reason: 'the files were replaced' })
   })
 
+  it('L4: an upgrade interrupts a start that has not finished', async () => {
+    assert.partialDeepStrictEqual(await stage.run(start, warm), [
+      { command: 'start', ok: false },
+      { command: 'warm', ok: true }
+    ])
+  })
+
   it('J14: an upgrade whose processes have loaded their code continues despite replaced files', async () => {
-    await stage.run(start, warm)
+    await stage.run(start)
+    await stage.run(warm)
     stage.replaced = 'the files were replaced'
     const told = await stage.run(drain, transform, prove, serve)
     assert.ok(told.every((event) => event.type === 'done' && event.ok))

@@ -88,7 +88,13 @@ for (const name of releasesSince('0.3.0-300431a7'))
       await run('wait 2', 3)
       assert.equal(await euros(), JOURNAL_ENTRY.euros)
 
-      await run('accept 2 --sign me')
+      if (releasesSince('0.4.0-538c682e').includes(name)) await run('accept 2 --sign me')
+      else {
+        // The findings of 0.3.0 have no ids, and an acceptance without them would also cover the unseen losses of other hosts.
+        const { remedy } = await run('accept 2 --sign me', 3)
+        assert.deepEqual(remedy[0].steps[0].command.argv, ['upstart', 'retry', '2'])
+        await run('retry 2 --sign me')
+      }
       await reaches(
         'version 2 serves',
         ({ objects }) => objects['Journal']!.version === 2 && objects['Journal']!.serving
