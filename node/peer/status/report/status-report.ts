@@ -580,7 +580,6 @@ function ticketNumberOf({ roots }: PeerQueries, { ticket }: PeerRecord): number 
   return opened === undefined || opened instanceof Refusal ? null : opened.number
 }
 
-/** A peer without an address is never dialled, so it has no recorded failure. A failure is synthesized for it instead. */
 /** A peer whose ticket has expired is connected, but takes no part in the fleet. */
 function findExpiry({ admission }: PeerQueries, { peer }: PeerRecord): Unreached | undefined {
   const expiry = admission.expiryOf(peer)
@@ -588,6 +587,7 @@ function findExpiry({ admission }: PeerQueries, { peer }: PeerRecord): Unreached
   return { cause: 'expired-ticket', text: `its ticket expired at ${new Date(expiry).toISOString()}` }
 }
 
+/** A peer without an address is never dialled, so it has no recorded failure. A failure is synthesized for it instead. */
 const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): FailedAddress | undefined =>
   record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
 
