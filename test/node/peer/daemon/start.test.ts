@@ -30,7 +30,8 @@ describe('the modules that are loaded at startup', () => {
   /** An unbundled library would load dozens of modules and slow the start accordingly. */
   async function assertFew(name: string, most: number): Promise<string[]> {
     const loaded = JSON.parse(await readFile(join(fleet.directory, name), 'utf8')) as string[]
-    const alone = loaded.filter((url) => /\/node_modules\/(?!\.libraries\/)/.test(url))
+    // The lock on the data directory needs koffi, which is a native addon and cannot be bundled.
+    const alone = loaded.filter((url) => /\/node_modules\/(?!\.libraries\/|koffi\/|@koromix\/)/.test(url))
     assert.deepEqual(alone, [])
     assert.ok(loaded.length <= most, `${loaded.length} modules`)
     return loaded
