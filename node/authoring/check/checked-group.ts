@@ -164,14 +164,14 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const held = new HeldMessage(overlap)
     this.#held = held
     const answer = Promise.withResolvers<Value>()
-    // The call may fail before anything awaits it, and `#respond` then still gets the error.
+    // The call may fail before anything awaits it. Its error is reported by `#respond`.
     answer.promise.catch(() => undefined)
     const run = (): Promise<void> => {
       answer.resolve(this.#answer(call))
       return codeClock.hurry(0)
     }
     // `#step` would let the message through, because a client awaits it.
-    await runStep(this.#around, { what: describeCall(call), seed: call.seed, run, route: () => '' })
+    await runStep(this.#around, { what: describeCall(call), seed: call.seed, run, route: () => '', failure: undefined })
     return () =>
       this.#respond(call, () => {
         this.#held = undefined
