@@ -25,6 +25,7 @@ function withoutHost(init: PeerInit): object {
     adopt,
     sandboxFault,
     allowed,
+    provided,
     annex,
     ...others
   } = init

@@ -48,7 +48,7 @@ describe('the modules that are loaded at startup', () => {
     await exit
     const loaded = await assertFew('daemon', 100)
     assert.ok(!loaded.some((url) => url.endsWith('/daemon/daemon.ts')), 'the prebuilt daemon was not used')
-    await assertFew('status', 240)
+    await assertFew('status', 255)
   })
 
   it('the command line starts for a user without a home directory', async () => {
