@@ -16,6 +16,7 @@ import fs, {
   type Stats,
   statSync,
   symlinkSync,
+  unlinkSync,
   utimesSync,
   writeFileSync
 } from 'node:fs'
@@ -130,7 +131,7 @@ describe('mirror', () => {
   it('a file that has shrunk, and a file that replaces a directory', async () => {
     await mirror([{ from, to }])
     writeFileSync(join(from, 'notes/a'), 'short')
-    rmSync(join(from, 'link'))
+    unlinkSync(join(from, 'link'))
     mkdirSync(join(from, 'link'))
     await mirror([{ from, to }])
     assert.equal(readFileSync(join(to, 'notes/a'), 'utf8'), 'short')

@@ -10,7 +10,7 @@ import { until } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { inProcess } from '../in-process.ts'
 
-const LINE = JSON.stringify({ at: '2026-12-22T09:40:00.123Z', by: 'Cart@1', text: 'started\u001b[2J\u0007' })
+const LINE = JSON.stringify({ at: '2026-12-22T09:40:00.123Z', by: 'Cart@1', text: 'started\u0007\u001b[2J' })
 const ADDRESS = '/ip4/127.0.0.1/tcp/1/p2p/peer'
 
 const programsIn = (directory: string) => ({

@@ -1,6 +1,6 @@
 /** SPEC Y30: a host gets each file that is committed below `data` once, and only where the path is missing. */
 import assert from 'node:assert/strict'
-import { mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
+import { mkdirSync, readdirSync, symlinkSync, unlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/application/initial-contents.ts'
 import { type Files, Site, shell } from './application-fixture.ts'
@@ -24,7 +24,7 @@ describe("the initial contents of an application's data", function () {
     Object.fromEntries(
       Object.entries(site.read()).flatMap(([path, text]) => (/^store\/./.test(path) ? [[path.slice(6), text]] : []))
     )
-  const remove = (name: string): void => rmSync(join(site.live, 'store', name))
+  const remove = (name: string): void => unlinkSync(join(site.live, 'store', name))
 
   it('Y30: arrive before "migrate", and are neither replaced nor brought back', async () => {
     const migrate = shell('cat store/*/* > store/seen')

@@ -90,7 +90,7 @@ describe('deleted files of a state (SPEC D44)', () => {
     fs.rmSync(at('below'), { recursive: true })
     fs.symlinkSync(data, at('below'))
     await assert.rejects(loss.settle(), { code: 'ENOTDIR' })
-    fs.rmSync(at('below'))
+    fs.unlinkSync(at('below'))
     assert.equal(await create().settle(), true)
     assert.deepEqual(
       ['first', 'below/second'].map((path) => fs.readFileSync(at(path), 'utf8')),
