@@ -13,26 +13,31 @@ export type RowidRange = [after: bigint | null, last: bigint | null]
 
 const INTERIOR_INDEX = 2
 const INTERIOR_TABLE = 5
-/** The first byte of the interior pages and the leaves, for indexes and for tables. */
-const TREE_PAGES: ReadonlySet<number> = new Set([INTERIOR_INDEX, INTERIOR_TABLE, 10, 13])
+/** The first byte of the interior pages and the leaves of tables with rowids. */
+const TABLE_PAGES: ReadonlySet<number> = new Set([INTERIOR_TABLE, 13])
+/** Indexes and tables without rowids have two further kinds of pages. */
+const TREE_PAGES: ReadonlySet<number> = new Set([...TABLE_PAGES, INTERIOR_INDEX, 10])
 /** An overflow page begins with a page number. In a larger database, its first byte could be mistaken for one of the above. */
 const MAX_TYPED_PAGES = 2 ** 25
 /** SQLite refuses deeper trees. */
 const MAX_DEPTH = 20
 
 const isInterior = (page: Buffer): boolean => page[0] === INTERIOR_TABLE || page[0] === INTERIOR_INDEX
-const cellOf = (page: Buffer, number: number): number => page.readUInt16BE(12 + 2 * number)
 
 function listChildren(page: Buffer): number[] {
   if (!isInterior(page)) return []
+  // The service is down while this runs for every leaf, and the methods of Buffer take several times as long.
+  const view = new DataView(page.buffer, page.byteOffset, page.length)
+  const count = view.getUint16(3)
   const children: number[] = []
-  for (let number = 0; number < page.readUInt16BE(3); number++) children.push(page.readUInt32BE(cellOf(page, number)))
-  return [...children, page.readUInt32BE(8)]
+  for (let number = 0; number < count; number++) children.push(view.getUint32(view.getUint16(12 + 2 * number)))
+  children.push(view.getUint32(8))
+  return children
 }
 
 /** Returns the highest rowid that a child of an interior page can have, unless it is the last child. */
 function readKey(page: Buffer, number: number): bigint {
-  const start = cellOf(page, number) + 4
+  const start = page.readUInt16BE(12 + 2 * number) + 4
   let key = 0n
   for (let at = start; at < start + 8; at++) {
     key = (key << 7n) | BigInt(page[at]! & 0x7f)
@@ -52,12 +57,16 @@ function heightOf(pages: DatabasePages, root: number): number {
   throw new RangeError('a tree of the database is too deep')
 }
 
-/** Returns ascending ranges with the rows of one database whose leaves the other one lacks. */
+/**
+ * Returns ascending ranges with the rows of one database whose leaves the other one lacks.
+ * @param placed receives the changed pages that are found in the tree
+ */
 function listRanges(
   root: number,
   own: DatabasePages,
   other: DatabasePages,
-  changed: ReadonlySet<number>
+  changed: ReadonlySet<number>,
+  placed: Set<number>
 ): RowidRange[] {
   const ranges: RowidRange[] = []
   const add = ([after, last]: RowidRange): void => {
@@ -68,12 +77,15 @@ function listRanges(
   // This visits only the pages that are in both trees.
   const visit = (number: number, height: number, range: RowidRange): void => {
     const isChanged = changed.has(number)
+    if (isChanged) placed.add(number)
     if (height === 0) return isChanged ? add(range) : undefined
     const page = own.read(number)
     const hasRowids = page[0] === INTERIOR_TABLE
     // A table without rowids has rows in its interior pages too.
     if (isChanged && !hasRowids) return add(range)
     const children = listChildren(page)
+    const isIntact = height === 1 && !isChanged && !children.some((child) => changed.has(child))
+    if (isIntact) return
     const kept = isChanged ? new Set(listChildren(other.read(number))) : undefined
     for (const [at, child] of children.entries()) {
       const isKept = kept?.has(child) ?? true
@@ -105,6 +117,8 @@ export class ChangedRows {
   #search: { pages: Set<number>; trees: Tree[] } | undefined
   /** The roots of the trees in which such a page was found. */
   readonly #overflowing = new Set<number>()
+  /** The changed pages that have been found in a tree. */
+  readonly #placed = new Set<number>()
 
   constructor(init: ChangedRowsInit) {
     this.#init = init
@@ -116,9 +130,25 @@ export class ChangedRows {
    */
   of(root: number): { before: RowidRange[]; after: RowidRange[] } | undefined {
     const { before, after, changed } = this.#init
-    const rows = { before: listRanges(root, before, after, changed), after: listRanges(root, after, before, changed) }
+    const mayHaveChanged = this.#mayHaveChangedPages(root)
+    const rows = {
+      before: mayHaveChanged ? listRanges(root, before, after, changed, this.#placed) : [],
+      after: mayHaveChanged ? listRanges(root, after, before, changed, this.#placed) : []
+    }
     const isAll = [...rows.before, ...rows.after].some(([first, last]) => first === null && last === null)
     return isAll || this.#hasChangedOverflow(root) ? undefined : rows
+  }
+
+  /** Returns the roots of all trees. Asking for the tables in this order spares the large ones a search. */
+  listRoots(): number[] {
+    return this.#listTrees().map(({ rootpage }) => rootpage)
+  }
+
+  /** A page belongs to one tree, so a table is unchanged once all changed pages of tables have been found in others. */
+  #mayHaveChangedPages(root: number): boolean {
+    const { before, changed } = this.#init
+    const isOfTable = (page: number): boolean => TABLE_PAGES.has(before.read(page, 1)[0]!)
+    return !isOfTable(root) || changed.values().some((page) => !this.#placed.has(page) && isOfTable(page))
   }
 
   /** An overflow page does not name its tree. The small trees are searched first, and usually account for all such pages. */

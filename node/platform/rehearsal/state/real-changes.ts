@@ -296,7 +296,8 @@ function listRanges(database: DatabaseSync, next: DatabaseSync, changed: Changed
   const now = readRoots(next)
   const renamed = new Map([...now].flatMap(([name, root]) => (was.has(name) ? [] : [[root, name]])))
   const ranges: Ranges = { before: new Map(), after: new Map() }
-  for (const [name, root] of was) {
+  const order = changed.listRoots()
+  for (const [name, root] of [...was].sort(([, a], [, b]) => order.indexOf(a) - order.indexOf(b))) {
     const successor = now.has(name) ? name : renamed.get(root)
     if (root === 0 || successor === undefined || now.get(successor) !== root) continue
     const rows = hasSameLayout(database, next, name, successor) ? changed.of(root) : undefined
