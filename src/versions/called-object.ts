@@ -7,7 +7,7 @@ import type { Value } from './author-api.ts'
 export type Methods = Record<string, (...args: Value[]) => Promise<Value>>
 
 /** The properties that the language and libraries look for on any object. A call of one would be rejected with nobody awaiting it. */
-const isProtocol = (name: string): boolean => name === 'then' || name === 'toJSON' || name in Object.prototype
+export const isOfLanguage = (name: string): boolean => name === 'then' || name === 'toJSON' || name in Object.prototype
 
 /**
  * Creates the proxy. It can be awaited, serialized and converted to a string like a plain object.
@@ -21,7 +21,7 @@ export function calledObject(
   return new Proxy(known, {
     get(_, name) {
       if (typeof name === 'symbol') return undefined
-      if (isProtocol(name) && !declares(name)) return Reflect.get(Object.prototype, name)
+      if (isOfLanguage(name) && !declares(name)) return Reflect.get(Object.prototype, name)
       known[name] ??= (...args: Value[]) => call(name, args)
       return known[name]
     },

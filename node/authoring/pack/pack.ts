@@ -31,7 +31,7 @@ import { carriersOf } from '../../library/forms/requests.ts'
 import { createArchive, type FileOnDisk, measureArchive, streamArchive } from '../../peer/bundles/archive.ts'
 import { ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../peer/bundles/rollback.ts'
 import { writeUpgradeFile } from '../../peer/bundles/upgrade-file.ts'
-import { checkClass, checkHookNames, forwardingWarnings, interceptionWarnings } from './checks/interfaces.ts'
+import { checkClass, checkMethodNames, forwardingWarnings, interceptionWarnings } from './checks/interfaces.ts'
 import { newPermissions, warnAboutOpenMethods } from './checks/new-permissions.ts'
 import { addDescriptions } from './description-file.ts'
 import { keepWritableRoots } from './earlier-releases.ts'
@@ -377,14 +377,14 @@ function checkInterfaces(
   ]
 }
 
-/** Returns warnings. @throws Refusal if a method has the name of a hook */
+/** Returns warnings. @throws Refusal if a method has a reserved name */
 function checkMethods(upgrade: ClassUpgrade, inForce: Map<string, ClassInForce>, { parents }: PackOptions): string[] {
   const { from, to, past } = upgrade
-  checkHookNames(to, upgrade.interface)
-  if (upgrade.future !== null) checkHookNames(`the future adapter of ${to}`, upgrade.future.interface)
+  checkMethodNames(to, upgrade.interface)
+  if (upgrade.future !== null) checkMethodNames(`the future adapter of ${to}`, upgrade.future.interface)
   if (from === null) return []
   if (past !== null && past !== 'subtype')
-    checkHookNames(`the past adapter of ${to}`, past.interface, inForce.get(from)!.upgrade.interface)
+    checkMethodNames(`the past adapter of ${to}`, past.interface, inForce.get(from)!.upgrade.interface)
   return warnAboutOpenMethods(
     upgrade,
     parents.map(({ content }) => content)

@@ -34,7 +34,7 @@ import { stepTo, transformBy } from '../../library/forms/transform.ts'
 import { withContext } from '../../library/forms/with-context.ts'
 import { encoded } from '../../peer/process-protocol/ipc.ts'
 import { type GroupObject, type Lineage, MemoryGroup, toChainCall } from '../check/memory-group.ts'
-import { checkHookNames, readStatics } from '../pack/checks/interfaces.ts'
+import { checkMethodNames, readStatics } from '../pack/checks/interfaces.ts'
 import { staticsOf } from '../pack/modules/module-exports.ts'
 
 export type ObjectClass = ObjectStatics & (new (context: any) => object)
@@ -162,7 +162,7 @@ function buildLineage(name: string, given: TestClass): TestLineage {
     return { ...others, className, interface: declared, construct: (context: unknown) => new Class(context) }
   }
   const newest = upgrades.at(-1)?.object ?? object
-  checkHookNames(newest.name || name, readStatics(name, staticsOf(newest)).interface)
+  checkMethodNames(newest.name || name, readStatics(name, staticsOf(newest)).interface)
   let old = codeOf(name, linkedClass(exact(object)) as ObjectClass)
   const codes: CheckedCode[] = upgrades.map((upgrade, at) => {
     const one = withForm(upgrade, upgrades[at - 1]?.object ?? object)

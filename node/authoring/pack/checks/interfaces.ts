@@ -14,6 +14,7 @@ import {
   methodSchema,
   type Simulation
 } from '../../../../src/upgrade/manifest.ts'
+import { isOfLanguage } from '../../../../src/versions/called-object.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../../src/versions/form-methods.ts'
 import type { Statics } from '../modules/module-exports.ts'
 
@@ -60,10 +61,16 @@ const HOOKS = ['start', 'stop', 'flush', 'health', 'initial', 'intercept', 'effe
 
 /**
  * @param offered the previous version, whose methods a past adapter has to offer whatever their names
- * @throws Refusal if a declared method would also run as a hook
+ * @throws Refusal if a declared method would also run as a hook, or could not be called through a proxy
  */
-export function checkHookNames(module: string, { methods }: Interface, offered?: Interface): void {
-  const hook = HOOKS.find((name) => Object.hasOwn(methods, name) && offered?.methods[name] === undefined)
+export function checkMethodNames(module: string, { methods }: Interface, offered?: Interface): void {
+  const names = Object.keys(methods).filter((name) => !Object.hasOwn(offered?.methods ?? {}, name))
+  const reserved = names.find(isOfLanguage)
+  if (reserved !== undefined)
+    throw new Refusal('Malformed', `${module}: "methods" lists ${reserved}, which JavaScript looks for on any object`, {
+      fix: 'rename the method, because the proxies of callers ignore that name'
+    })
+  const hook = names.find((name) => HOOKS.includes(name))
   if (hook === undefined) return
   throw new Refusal(
     'Malformed',

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import {
   broken,
   checkClass,
-  checkHookNames,
+  checkMethodNames,
   readStatics
 } from '../../../../../node/authoring/pack/checks/interfaces.ts'
 import type { ClassDefinition } from '../../../../../src/upgrade/define.ts'
@@ -140,14 +140,25 @@ describe('interfaces', () => {
   })
 })
 
-describe('the names of hooks', () => {
+describe('the names of hooks and of the language', () => {
   it('V21: are refused as methods, unless a past adapter has to offer them', () => {
-    for (const name of ['start', 'stop', 'flush', 'health', 'initial', 'intercept', 'effects']) {
+    for (const name of [
+      'start',
+      'stop',
+      'flush',
+      'health',
+      'initial',
+      'intercept',
+      'effects',
+      'then',
+      'toJSON',
+      'valueOf'
+    ]) {
       const declared = typeOf({ queue: 'mutator', [name]: 'mutator' })
       const refusal = { name: 'Malformed', message: new RegExp(`^Outbox: "methods" lists ${name},`) }
-      assert.throws(() => checkHookNames('Outbox', declared), refusal)
-      assert.throws(() => checkHookNames('Outbox', declared, OLD), refusal)
-      checkHookNames('Outbox', declared, declared)
+      assert.throws(() => checkMethodNames('Outbox', declared), refusal)
+      assert.throws(() => checkMethodNames('Outbox', declared, OLD), refusal)
+      checkMethodNames('Outbox', declared, declared)
     }
   })
 })
