@@ -29,8 +29,9 @@ export function judgeTestedStart(seen: Observations, machine: Machine, release: 
   if (hasPassed(release)) return journal.meet('law 14: a host follows after a smoke test')
   // These hosts are canaries even if another one has gone first.
   if (release.schedule === 'pinned' && machine.index === 0) return
-  // A reachable host replaces an offline canary (S54).
-  if (release.schedule === 'pair' && [...release.triedBy].filter(({ up }) => up).length < 2) return
+  // A reachable host replaces an offline canary (S54). A canary starts the release again after the control of its comparison.
+  const otherCanaries = [...release.triedBy].filter((one) => one.up && one !== machine)
+  if (release.schedule === 'pair' && otherCanaries.length < 2) return
   const first = running.find((other) => {
     if (other === machine || chronicle.installed.get(other.index) !== release.version) return false
     return told[machine.index]!.reaches(other)
