@@ -8,7 +8,7 @@ import { Encoder } from 'cbor-x'
 import { Refusal } from '../../../src/errors.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
 import { MAX_OBJECTS } from '../../../src/versions/state-store.ts'
-import { decodeFields } from './call-fields.ts'
+import { decodeFlat, encodeFlat, flatEnd, NOT_FLAT } from './flat-values.ts'
 
 export { MAX_DEPTH, MAX_OBJECTS }
 
@@ -47,6 +47,9 @@ export function encode(value: unknown): Uint8Array {
 export function encodeToScratch(value: unknown): Uint8Array {
   let bytes: Uint8Array
   try {
+    const flat = encodeFlat(value)
+    walk.hasByteOrderMark = false
+    if (flat !== undefined) return flat
     bytes = reusing.encode(value, RESET_BUFFER_MODE)
   } catch (error) {
     throw new Refusal('Malformed', `not a plain value: ${(error as Error).message}`, { cause: error })
@@ -81,6 +84,8 @@ export const foundByteOrderMark = (): boolean => walk.hasByteOrderMark
 
 /** Decodes bytes that `check` has accepted, up to `end`. @param keepsMarks true selects a slower decoder that keeps byte order marks */
 export function decodeChecked(bytes: Uint8Array, keepsMarks: boolean, end = bytes.byteLength): unknown {
+  const flat = decodeFlat(bytes)
+  if (flat !== NOT_FLAT) return flat
   try {
     return keepsMarks ? decodeWithMarks(bytes) : reusing.decode(bytes, end)
   } catch (error) {
@@ -122,8 +127,8 @@ export function check(bytes: Uint8Array, isForeign = false, maxItems?: number): 
 
 /** Decodes the first of several values, and returns it with the position of its end. Throws Refusal `Malformed`. */
 export function decodeFirst(bytes: Uint8Array, maxItems?: number): { value: unknown; end: number } {
-  const fields = decodeFields(bytes)
-  if (fields !== undefined) return fields
+  const flat = decodeFlat(bytes)
+  if (flat !== NOT_FLAT) return { value: flat, end: flatEnd() }
   const end = walk.run(bytes, false, maxItems)
   return { value: decodeChecked(bytes, walk.hasByteOrderMark, end), end }
 }

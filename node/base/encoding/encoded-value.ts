@@ -2,6 +2,7 @@
  * A plain value in encoded form (SPEC N3). Arguments and results pass through daemons in this form. Only the calling program
  * and the object's process decode them.
  */
+import { Buffer } from 'node:buffer'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { check, decodeChecked, foundByteOrderMark } from './cbor.ts'
 import { encodeValueToScratch } from './value-codec.ts'
@@ -37,7 +38,7 @@ export class Encoded {
 
   /** The number of elements if the value is an array, and undefined otherwise. */
   get items(): number | undefined {
-    const [initial = 0, one = 0, two = 0] = this.bytes
+    const { 0: initial = 0, 1: one = 0, 2: two = 0 } = this.bytes
     if (initial >> 5 !== ARRAY) return undefined
     const short = initial & 31
     if (short < 24) return short

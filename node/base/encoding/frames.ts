@@ -1,6 +1,6 @@
 /** Length-prefixed frames. Each frame is a four-byte big-endian length followed by that many bytes. */
+import { Buffer } from 'node:buffer'
 import { Refusal } from '../../../src/errors.ts'
-import { encodeFields } from './call-fields.ts'
 import { encodeToScratch } from './cbor.ts'
 import type { Encoded } from './encoded-value.ts'
 
@@ -70,7 +70,7 @@ export function frame(payload: Uint8Array, limit: number): Uint8Array {
 
 /** Builds a frame from an array of fields followed by an encoded value. A large value is not copied. Throws like `frameOf`. */
 export function frameWith(fields: readonly unknown[], { bytes: value }: Encoded, limit: number): Parts {
-  const encoded = encodeFields(fields) ?? encodeToScratch(fields)
+  const encoded = encodeToScratch(fields)
   const before = encoded.byteLength
   const length = before + value.byteLength
   if (length > limit) throw oversize(length, limit)

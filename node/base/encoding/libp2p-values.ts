@@ -17,10 +17,11 @@ export type WithPeerId<Target extends CallTarget> = Omit<Target, 'to'> & {
   to?: CallTarget['to'] | { peer: PeerIdObject }
 }
 
-const hasMethod = (value: unknown, name: string): boolean => typeof Object(value)[name] === 'function'
+const hasMethod = (value: unknown, name: string): boolean =>
+  typeof (value as Record<string, unknown> | undefined)?.[name] === 'function'
 
 export function toTarget(to: WithPeerId<CallTarget>['to']): CallTarget['to'] {
-  const { peer } = Object(to) as { peer?: unknown }
+  const peer = (to as { peer?: unknown } | undefined)?.peer
   return hasMethod(peer, 'toCID') ? { peer: String(peer) } : (to as CallTarget['to'])
 }
 

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { Encoder } from 'cbor-x'
 import fc from 'fast-check'
-import { decodeFields, encodeFields } from '../../../../node/base/encoding/call-fields.ts'
 import {
   check,
   decode,
@@ -12,6 +11,7 @@ import {
   MAX_DEPTH,
   MAX_OBJECTS
 } from '../../../../node/base/encoding/cbor.ts'
+import { decodeFlat, encodeFlat, flatEnd, NOT_FLAT } from '../../../../node/base/encoding/flat-values.ts'
 import { FrameReader, frame, frameAround, frameOf, isUnshared } from '../../../../node/base/encoding/frames.ts'
 import { decodeMessage } from '../../../../node/peer/network/peer-session.ts'
 
@@ -112,34 +112,48 @@ describe('network: encodings', () => {
     })
   })
 
-  it('N21: the fast encoder for call fields produces the same bytes as the general encoder, or defers to it', () => {
-    const text = fc.oneof(fc.string({ maxLength: 300 }), fc.string({ unit: 'grapheme', maxLength: 40 }))
+  it('N21: the fast codec for flat values agrees with the general codec, or defers to it', () => {
+    const general = new Encoder({ useRecords: false, tagUint8Array: false, variableMapSize: true })
+    const odd = fc.string({
+      unit: fc.constantFrom('a', 'é', '…', '\ufeff', '\ufffd', '\ud83d', '\ude00'),
+      size: 'small'
+    })
+    const text = fc.oneof(fc.string({ maxLength: 600, size: 'max' }), fc.string(), fc.string({ unit: 'grapheme' }), odd)
     const number = fc.oneof(fc.nat(30), fc.nat(300), fc.nat(70_000), fc.nat(2 ** 32 + 1), fc.double(), fc.integer())
-    const field = fc.oneof(text, number, fc.boolean(), fc.constantFrom<unknown>(null, undefined, -0, []))
-    let short = 0
+    const bytes = fc.oneof(fc.uint8Array(), fc.uint8Array({ maxLength: 1100, size: 'max' }))
+    const field = fc.oneof(text, number, bytes, fc.boolean(), fc.constantFrom<unknown>(null, undefined, -0, []))
+    let flat = 0
     fc.assert(
-      fc.property(fc.array(field, { maxLength: 18 }), fc.uint8Array({ maxLength: 9 }), (fields, rest) => {
-        const encoded = encode(fields)
-        const own = encodeFields(fields)
+      fc.property(fc.oneof(field, fc.array(field, { maxLength: 18 })), fc.uint8Array(), (one, rest) => {
+        const encoded = Buffer.from(general.encode(one))
+        const own = encodeFlat(one)
         if (own !== undefined) assert.deepEqual([...own], [...encoded])
-        const bytes = Buffer.concat([encoded, rest])
-        const read = decodeFields(bytes)
-        if (read !== undefined) assert.deepEqual(read, { value: decode(encoded), end: encoded.length })
-        if (own !== undefined && read !== undefined) short += 1
-        assert.equal(decodeFirst(bytes).end, encoded.length)
-        for (let cut = 0; cut < encoded.length; cut += 7)
-          assert.equal(decodeFields(encoded.subarray(0, cut)), undefined)
-      })
+        const followed = Buffer.concat([encoded, rest])
+        const read = decodeFlat(followed)
+        if (read !== NOT_FLAT) assert.deepEqual([read, flatEnd()], [general.decode(encoded), encoded.length])
+        if (own !== undefined && read !== NOT_FLAT) flat += 1
+        assert.equal(decodeFirst(followed).end, encoded.length)
+        for (let cut = 0; cut < encoded.length; cut += 7) assert.equal(decodeFlat(encoded.subarray(0, cut)), NOT_FLAT)
+      }),
+      { numRuns: 1_000 }
     )
-    assert.ok(short > 20, 'most fields of calls are written and read without the general encoder')
+    assert.ok(flat > 300, 'most small values are written and read without the general codec')
     fc.assert(
-      fc.property(fc.integer({ min: 0x80, max: 0x84 }), fc.uint8Array({ maxLength: 12 }), (first, rest) => {
-        const bytes = Buffer.from([first, ...rest])
-        const read = decodeFields(bytes)
-        if (read !== undefined) assert.deepEqual(decode(bytes.subarray(0, read.end)), read.value)
+      fc.property(fc.integer({ min: 0x40, max: 0x84 }), fc.uint8Array({ maxLength: 12 }), (first, rest) => {
+        const received = Buffer.from([first, ...rest])
+        const read = decodeFlat(received)
+        if (read === NOT_FLAT) return
+        const whole = received.subarray(0, flatEnd())
+        check(whole)
+        assert.deepEqual(read, general.decode(whole))
       }),
       { numRuns: 5_000 }
     )
+  })
+
+  it('N21: the name of a caller that has only an id is a flat value, and similar strings stay apart', () => {
+    const names = ['…v5T5JKTq', '…v5T6JKTq', '…v5T5JKTq', 'a1b', 'a2b', 'a1b']
+    assert.deepEqual(decodeFlat(encodeFlat(names)!), names)
   })
 
   it('frames are read as they were written, however the stream is cut', () => {
