@@ -28,6 +28,8 @@ const MAX_WEIGHT = 32 * 1024 * 1024
 const OBJECT_WEIGHT = 32
 let weightLeft = 0
 
+const BYTE_CLASSES: readonly unknown[] = [Uint8Array, Reflect.get(globalThis, 'Buffer') ?? Uint8Array]
+
 const part = (what: string): InexactPart => ({ what, path: [] })
 
 /** Returns the first part that would be altered or rejected, or undefined if the whole value is preserved exactly. */
@@ -59,6 +61,8 @@ function find(value: unknown, depth: number, isQuick: boolean): InexactPart | un
   if (typeof value === 'number') return isQuick && Object.is(value, -0) ? part('-0') : undefined
   if (typeof value === 'function' || typeof value === 'symbol') return part(`a ${typeof value}`)
   if (typeof value !== 'object' || value === null) return undefined
+  // Bytes are common, and finding the name of a class is slow.
+  if (ArrayBuffer.isView(value) && BYTE_CLASSES.includes(value.constructor)) return undefined
   const prototype = Object.getPrototypeOf(value)
   const kind = prototype === Object.prototype ? 'Object' : prototype === Array.prototype ? 'Array' : classOf(value)
   if (kind === 'Uint8Array' || kind === 'Buffer') return undefined
