@@ -64,7 +64,7 @@ const MAX_COUNTED = 1_000
 export class Router {
   readonly #init: RouterInit
   readonly #caller: RouteCaller
-  readonly #ids = randomUUID()
+  readonly #idPrefix = `${randomUUID()}.`
   readonly #counted = new Map<string, CallCount>()
   readonly #closing = new AbortController()
   #lastCounted: CallCount | undefined
@@ -95,7 +95,7 @@ export class Router {
       return Promise.reject(error)
     }
     this.#lastId += 1
-    const callId = id ?? `${this.#ids}.${this.#lastId}`
+    const callId = id ?? this.#idPrefix + this.#lastId
     const call = {
       class: className,
       version,
@@ -111,12 +111,12 @@ export class Router {
       signal,
       ...marks
     }
-    return this.#route(call, toTarget(to), onAttempt).then(decoded)
+    return this.#route(call, toTarget(to), onAttempt, decoded)
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
   route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
-    return this.#route({ ...call, callId: shortId(call.callId) }, to, onAttempt)
+    return this.#route({ ...call, callId: shortId(call.callId) }, to, onAttempt, undecoded)
   }
 
   /** Returns the number of calls since startup, by class, version, method and outcome. */
@@ -135,7 +135,13 @@ export class Router {
   }
 
   /** This is a single async function to keep the common case of one attempt cheap. */
-  async #route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
+  async #route<Result>(
+    call: Call,
+    to: Target,
+    onAttempt: RoutedRequest['onAttempt'],
+    toResult: (value: Encoded) => Result
+  ): Promise<Result> {
+    let value: Encoded
     try {
       const route = this.#prepare(call, to)
       for (;;) {
@@ -148,17 +154,18 @@ export class Router {
         const { candidate, timeoutMs } = next
         onAttempt?.(candidate.peer)
         try {
-          const value = await this.#attempt(candidate, timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs })
-          this.count(call, this.#init.isFailure?.(call, value) === true ? 'ApplicationError' : 'ok')
-          return value
+          value = await this.#attempt(candidate, timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs })
+          break
         } catch (error) {
           await this.#afterFailure(route, call, error)
         }
       }
+      this.count(call, this.#init.isFailure?.(call, value) === true ? 'ApplicationError' : 'ok')
     } catch (error) {
       this.count(call, (error as Error).name)
       throw error
     }
+    return toResult(value)
   }
 
   async #pause(route: Route, ms: number, signal: AbortSignal | undefined): Promise<void> {
@@ -210,6 +217,7 @@ export class Router {
 }
 
 const decoded = ({ value }: Encoded): Value => value
+const undecoded = (value: Encoded): Encoded => value
 
 /**
  * Hashes an id if it is too long, which can happen because the ids of nested calls grow with the nesting depth. The hash is

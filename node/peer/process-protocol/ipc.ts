@@ -289,8 +289,12 @@ export class IpcChannel {
     const bytes = this.#queuedBytes
     this.#queue = []
     this.#queuedBytes = 0
-    for (const { pending } of queue) if (pending !== null) pending.sent = true
-    const parts = queue.length === 1 ? queue[0]!.parts : queue.flatMap((one) => one.parts)
+    // `flatMap` would take longer than encoding a small message.
+    const parts: Uint8Array[] = []
+    for (const queued of queue) {
+      if (queued.pending !== null) queued.pending.sent = true
+      for (const part of queued.parts) parts.push(part)
+    }
     if (parts.length === 1) this.#stream.write(parts[0])
     else if (bytes < JOINED_BYTES) this.#stream.write(Buffer.concat(parts, bytes))
     else this.#writeParts(parts)

@@ -45,6 +45,8 @@ export class StatusDirectory {
   readonly #init: StatusDirectoryInit
   #status: RoutingStatus | undefined
   #statusAt = Number.NEGATIVE_INFINITY
+  /** The classes of the status whose service has been removed. Every call asks, and the upgrade log may be long. */
+  #removed: readonly { name: string; version: number }[] = []
   #hostingCache: { className: string; version: number; to: Target; known: Candidate[] } | undefined
 
   constructor(init: StatusDirectoryInit) {
@@ -54,6 +56,7 @@ export class StatusDirectory {
   update(status: RoutingStatus): void {
     this.#status = status
     this.#statusAt = this.#init.now()
+    this.#removed = status.directives === undefined ? [] : listClasses(status).filter(({ removed }) => removed === true)
     this.#hostingCache = undefined
   }
 
@@ -84,14 +87,13 @@ export class StatusDirectory {
   }
 
   isRemoved(className: string, version: number): boolean {
-    return this.#status?.directives !== undefined && findClass(this.#status, className, version)?.removed === true
+    return this.#removed.some((one) => one.version === version && one.name === className)
   }
 
   absence(className: string, version: number): string | undefined {
-    const { log = [], fork = [] } = this.#status ?? {}
+    const { fork = [] } = this.#status ?? {}
     if (fork.length > 0) return undefined
-    const known = log.flatMap(({ version: number, classes }) => classes.map((one) => ({ ...one, version: number })))
-    return absence(className, version, known)
+    return absence(className, version, listClasses(this.#status ?? {}))
   }
 
   /** An older status may predate a change of labels, so the call then waits for the refresh that `candidates` has begun. */
@@ -121,6 +123,9 @@ export class StatusDirectory {
     return known
   }
 }
+
+const listClasses = ({ log = [] }: Partial<RoutingStatus>) =>
+  log.flatMap(({ version, classes }) => classes.map((one) => ({ ...one, version })))
 
 const findClass = ({ log = [] }: Partial<RoutingStatus>, className: string, version: number) =>
   log.find((one) => one.version === version)?.classes.find(({ name }) => name === className)

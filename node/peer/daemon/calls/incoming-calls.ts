@@ -2,6 +2,7 @@
  * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
+import { getOrInsert } from '../../../../src/caches.ts'
 import { attempt, CallError, nameOf, notExecuted, Refusal } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
@@ -48,11 +49,12 @@ export interface IncomingCallsInit {
 /** Validates each incoming call before passing it to its object, and counts the calls from other peers. */
 export class IncomingCalls {
   readonly #init: IncomingCallsInit
-  readonly #answered = new Map<string, AnsweredCount>()
+  /** The counts by object, newest last. Every call uses these three maps, so none has a key that would have to be built. */
+  readonly #answered = new Map<string, AnsweredCount[]>()
   /** The hour of the last `called` event, keyed by object and version. */
-  readonly #reportedHours = new Map<string, number>()
+  readonly #reportedHours = new Map<string, Map<number, number>>()
   /** A cache of served versions, keyed by class and version. It is cleared after each step of the core. */
-  readonly #served = new Map<string, Resolved>()
+  readonly #served = new Map<string, Map<number, Resolved>>()
   #servedAtStep = -1
 
   constructor(init: IncomingCallsInit) {
@@ -60,7 +62,7 @@ export class IncomingCalls {
   }
 
   answered(): AnsweredCount[] {
-    return [...this.#answered.values()].map((one) => ({ ...one }))
+    return [...this.#answered.values()].flat().map((one) => ({ ...one }))
   }
 
   /** Rejects with CallError. */
@@ -128,14 +130,13 @@ export class IncomingCalls {
       this.#servedAtStep = changes.steps
       this.#served.clear()
     }
-    const key = `${className} ${version}`
-    const known = this.#served.get(key)
+    const known = this.#served.get(className)?.get(version)
     if (known !== undefined) return known
     const resolved = peer.resolve(className, version)
     const record = resolved === undefined ? undefined : peer.objects.get(resolved.object)?.record()
     if (resolved === undefined || record === undefined || record.version === 0) return undefined
     if (version < record.lowest || version > record.highest) return undefined
-    this.#served.set(key, resolved)
+    getOrInsert(this.#served, className, () => new Map()).set(version, resolved)
     return resolved
   }
 
@@ -144,19 +145,22 @@ export class IncomingCalls {
    * the version that it simulates.
    */
   reportCalled(object: string, { version, simulates }: Pick<ReceivedCall, 'version' | 'simulates'>): void {
+    this.#reportVersion(object, version)
+    if (simulates !== undefined) this.#reportVersion(object, simulates)
+  }
+
+  #reportVersion(object: string, version: number): void {
     const hour = Math.floor(this.#init.peer.now / HOUR_MS)
-    for (const called of simulates === undefined ? [version] : [version, simulates]) {
-      const key = `${object}/${called}`
-      if (this.#reportedHours.get(key) === hour) continue
-      this.#reportedHours.set(key, hour)
-      this.#init.called(object, called)
-    }
+    const hours = getOrInsert(this.#reportedHours, object, () => new Map())
+    if (hours.get(version) === hour) return
+    hours.set(version, hour)
+    this.#init.called(object, version)
   }
 
   #count(object: string, version: number, running: number, caller: number | null): void {
-    const key = `${object} ${version} ${running} ${caller}`
-    const known = this.#answered.get(key)
-    if (known === undefined) this.#answered.set(key, { object, version, running, caller, count: 1 })
+    const counts = getOrInsert(this.#answered, object, () => [])
+    const known = counts.findLast((one) => one.version === version && one.running === running && one.caller === caller)
+    if (known === undefined) counts.push({ object, version, running, caller, count: 1 })
     else known.count += 1
   }
 
