@@ -84,6 +84,8 @@ const LOG = /(^|\/)logs?\/|\.log([.-][\d.-]*\d)?(\.(gz|bz2|xz|zst))?$/
 const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
 /** A file counts as binary if this many of its first bytes include a zero. */
 const PROBED_BYTES = 512
+/** Text has no byte below the tab, whereas encrypted data has many. */
+const FIRST_TEXT_BYTE = 9
 /** If a store has more prefixes than this, or its values have more fields, they are probably ids. */
 const MAX_NAMES = 1000
 /** A replicated class rewrites its rows without changing the values. The round trip of its form tests the values. */
@@ -121,8 +123,11 @@ const hasContents = (path: string): boolean => isFile(path) && lstatSync(path).s
 export const listJournals = (path: string): string[] =>
   DATA_JOURNALS.filter((suffix) => unlessCode(() => hasContents(path + suffix), false, 'ENAMETOOLONG'))
 
-/** Whether one of the other data files is a database, although it lacks SQLite's header. */
-export const seemsDatabase = (path: string): boolean => DATABASE_NAME.test(path) || listJournals(path).length > 0
+/** Whether one of the other data files is a database, although it lacks SQLite's header. Some stores give such names to text. */
+export function seemsDatabase(path: string): boolean {
+  if (listJournals(path).length > 0) return true
+  return DATABASE_NAME.test(path) && readStart(path, PROBED_BYTES).some((byte) => byte < FIRST_TEXT_BYTE)
+}
 
 export function hasSameJournals(was: string, now: string): boolean {
   const describe = (path: string): string =>

@@ -5,7 +5,7 @@ import { formatCount } from '../../../../src/format.ts'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { PartsHash, partsOf, readPart, sha256OfFile } from '../../../base/files/file-contents.ts'
 import { HeldFile } from '../../../base/files/held-directory.ts'
-import { parseJson, scalarKey } from '../responses/fields.ts'
+import { isRecord, parseJson, scalarKey } from '../responses/fields.ts'
 
 const TABLE = /\.(csv|tsv)$/i
 const JSON_LINES = /\.(jsonl|ndjson)$/i
@@ -25,24 +25,51 @@ function hasOnlyGrown(was: string, now: string): boolean {
   return start.finish() === sha256OfFile(was)
 }
 
-/** The first line is left out, because it usually names the columns, and a rename is no loss. */
-function listCells(text: string): string[] {
+/** The values of one line, without blank ones. A value that is nested in another one has no field. */
+type Line = [field: string | undefined, value: string][]
+
+/** The first line usually names the columns. It is left out, because a rename is no loss. */
+function readTable(text: string): Line[] {
   const lenient = { relaxColumnCount: true, relaxQuotes: true, skipRecordsWithError: true, trim: true }
   const breaks = { delimiter: [',', ';', '\t'], recordDelimiter: ['\r\n', '\n', '\r'] }
-  return parse(text, { ...lenient, ...breaks, from: 2 }).flat()
+  const [names = [], ...rows] = parse(text, { ...lenient, ...breaks })
+  return rows.map((cells) => cells.flatMap((cell, at): Line => (cell === '' ? [] : [[names[at], cell]])))
 }
 
-function listJsonValues(text: string): string[] {
-  const values = text.split(/\r?\n/).flatMap((line) => listLeaves(parseJson(line) ?? line))
-  return values.flatMap((one) => (one === null || one === '' ? [] : scalarKey(one)))
+function readJsonLine(text: string): Line {
+  const list = (field: string | undefined, value: unknown): Line =>
+    listLeaves(value).flatMap((one): Line => (one === null || one === '' ? [] : [[field, scalarKey(one)]]))
+  const parsed = parseJson(text) ?? text
+  if (!isRecord(parsed) || Array.isArray(parsed)) return list(undefined, parsed)
+  return Object.entries(parsed).flatMap(([field, value]) => list(isRecord(value) ? undefined : field, value))
 }
 
-function* listValues(path: string): Iterable<string> {
-  // Replacement characters would make different letters look equal.
-  const text = readFileSync(path, 'latin1')
-  if (TABLE.test(path)) yield* listCells(text).filter((one) => one !== '')
-  else if (JSON_LINES.test(path)) yield* listJsonValues(text)
-  else for (const [word] of text.matchAll(WORD)) yield word
+/** Replacement characters would make different letters look equal. */
+const readText = (path: string): string => readFileSync(path, 'latin1')
+
+const readLines = (path: string): Line[] =>
+  TABLE.test(path) ? readTable(readText(path)) : readText(path).split(/\r?\n/).map(readJsonLine)
+
+const listWords = (path: string): string[] => readText(path).match(WORD) ?? []
+
+function countMissing(was: readonly string[], now: readonly string[]): number {
+  const left = new Map<string, number>()
+  for (const value of was) left.set(value, (left.get(value) ?? 0) + 1)
+  for (const value of now) if (left.has(value)) left.set(value, left.get(value)! - 1)
+  return [...left.values()].reduce((sum, count) => sum + Math.max(0, count), 0)
+}
+
+const listValues = (lines: readonly Line[]): string[] => lines.flatMap((line) => line.map(([, value]) => value))
+
+/** Counts the records whose values no longer belong together, in the fields that all old and all new records have. */
+function countMixedUp(was: readonly Line[], now: readonly Line[]): number {
+  const [before, after] = [was, now].map((lines) => lines.flatMap((line) => (line.length > 0 ? new Map(line) : [])))
+  const all = [...before!, ...after!]
+  const fields = [...(all[0]?.keys() ?? [])].filter((one) => one !== undefined && all.every((line) => line.has(one)))
+  if (fields.length < 2) return 0
+  const describe = (line: ReadonlyMap<string | undefined, string>): string =>
+    JSON.stringify(fields.map((field) => line.get(field)))
+  return countMissing(before!.map(describe), after!.map(describe))
 }
 
 /** Says what a file has lost, or returns undefined if it has kept its contents. Their order and their layout do not matter. */
@@ -50,10 +77,12 @@ export function describeLostContents(was: string, now: string): string | undefin
   if (hasOnlyGrown(was, now)) return undefined
   if ([was, now].some((path) => statSync(path).size > MAX_PARSED_BYTES))
     return 'was overwritten, and is too large to be searched for its former contents'
-  const left = new Map<string, number>()
-  for (const value of listValues(was)) left.set(value, (left.get(value) ?? 0) + 1)
-  for (const value of listValues(now)) if (left.has(value)) left.set(value, left.get(value)! - 1)
-  const lost = [...left.values()].reduce((sum, count) => sum + Math.max(0, count), 0)
-  if (lost === 0) return undefined
-  return hasRecords(was) ? `has lost ${formatCount(lost, 'value')}` : 'was overwritten or truncated'
+  if (!hasRecords(was))
+    return countMissing(listWords(was), listWords(now)) > 0 ? 'was overwritten or truncated' : undefined
+  const before = readLines(was)
+  const after = readLines(now)
+  const lost = countMissing(listValues(before), listValues(after))
+  if (lost > 0) return `has lost ${formatCount(lost, 'value')}`
+  const mixed = countMixedUp(before, after)
+  return mixed > 0 ? `has mixed up the values of ${formatCount(mixed, 'record')}` : undefined
 }

@@ -45,6 +45,9 @@ const FILES = {
   'uploads/b.png': '\x89PNG',
   'orders/open.csv': 'name,currency\nann,EUR\nbob,EUR\n',
   'orders/paid.jsonl': '{"by":"ann","cents":5}\n',
+  'orders/due.csv': 'who,cents\ncy,75\nann,2500\n',
+  'orders/due.jsonl': '{"who":"cy","cents":75}\n{"who":"ann","cents":2500}\n',
+  'orders/todos.db': '{"text":"milk"}\n{"text":"rent"}\n',
   'logs/payments.log': 'paid\n',
   'logs/payments.log.1': 'paid earlier\n',
   'logs/access.log': 'GET\n',
@@ -161,11 +164,22 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
   ],
   ['a cache directory that is itself listed as data', remove('tmp/cache/tiles'), ['lost:tmp/ 1/1']],
   ['an emptied file of an unknown format', write('uploads/b.png', ''), ['changed:uploads/ 1/2']],
-  ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/2']],
-  ['a CSV file without a column', write('orders/open.csv', 'name\nann\nbob\n'), ['changed:orders/ 1/2']],
-  ['JSON Lines without their values', write('orders/paid.jsonl', '{}\n'), ['changed:orders/ 1/2']],
+  ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/5']],
+  ['a CSV file without a column', write('orders/open.csv', 'name\nann\nbob\n'), ['changed:orders/ 1/5']],
+  ['JSON Lines without their values', write('orders/paid.jsonl', '{}\n'), ['changed:orders/ 1/5']],
+  ['CSV with mixed-up records', write('orders/due.csv', 'who,cents\nann,75\ncy,2500\n'), ['changed:orders/ 1/5']],
+  [
+    'JSON Lines with mixed-up records',
+    write('orders/due.jsonl', '{"who":"ann","cents":75}\n{"who":"cy","cents":2500}\n'),
+    ['changed:orders/ 1/5']
+  ],
+  [
+    'lines that text with the name of a database has lost',
+    write('orders/todos.db', '{"text":"rent"}\n'),
+    ['changed:orders/ 1/5']
+  ],
   ['an emptied table with the name of a migration tool', 'DELETE FROM migrations', ['lost:table:migrations 2/2']],
-  ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/2']],
+  ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/5']],
   [
     'a changed file that has kept its size and its time',
     (at) => {
@@ -209,6 +223,7 @@ const CORRECT: [what: string, migrate: Step][] = [
     'a JSON file whose contents move under a key',
     write('uploads/a.json', '{"version":2,"order":{"total":1,"items":[1,2]}}')
   ],
+  ['sorted records with another order of columns', write('orders/due.csv', 'cents,new,who\n2500,75,ann\n75,75,cy\n')],
   ['JSON Lines with another layout', write('orders/paid.jsonl', '{ "cents": 5, "by": "ann", "at": 1 }\r\n')],
   ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
   [
