@@ -18,14 +18,16 @@ const UNDEFINED = 0xf7
 /** The maximum size of a field, not counting the contents of a string. */
 const INITIAL_BYTES = 5
 /** For a longer string, Node's native encoder is faster than a loop. */
-const MAX_LOOPED_LENGTH = 64
+const MAX_LOOPED_LENGTH = 12
+/** UTF-8 needs at most this many bytes for each unit of a string's length. */
+const MAX_UNIT_BYTES = 3
 
 /** Stands for a value that needs the general decoder. */
 export const NOT_FLAT: unique symbol = Symbol('not flat')
 
 /** The methods behind `Buffer.write` and `Buffer.toString`. Node's type definitions do not declare them. */
 const { utf8Write, utf8Slice } = Buffer.prototype as unknown as {
-  utf8Write(text: string, start: number): number
+  utf8Write(text: string, start: number, maxBytes: number): number
   utf8Slice(start: number, end: number): string
 }
 /** V8 has many representations of strings. Once a loop has seen several of them, it looks the method up for each character. */
@@ -47,7 +49,8 @@ export function encodeFlat(value: unknown): Uint8Array | undefined {
 }
 
 function writeArray(fields: readonly unknown[]): boolean {
-  if (fields.length > MAX_FIELDS || fields.constructor !== Array) return false
+  const isSubclass: boolean = fields.constructor !== Array
+  if (isSubclass || fields.length > MAX_FIELDS) return false
   scratch[end++] = ARRAY + fields.length
   for (let index = 0; index < fields.length; index++) if (!write(fields[index])) return false
   return true
@@ -58,7 +61,7 @@ const hasRoomFor = (length: number): boolean => end + INITIAL_BYTES + length <= 
 function write(field: unknown): boolean {
   if (!hasRoomFor(0)) return false
   if (typeof field === 'number') return writeNumber(NUMBER, field)
-  if (typeof field === 'string') return writeAscii(field) || writeUnicode(field)
+  if (typeof field === 'string') return writeText(field)
   if (field === null) scratch[end++] = NULL
   else if (field === undefined) scratch[end++] = UNDEFINED
   else if (typeof field === 'boolean') scratch[end++] = field ? TRUE : FALSE
@@ -93,30 +96,32 @@ function writeBytes(bytes: Uint8Array): boolean {
   return true
 }
 
-/** Writes a short ASCII string. For any other string, it returns false and leaves the offset as it was. */
-function writeAscii(text: string): boolean {
+function writeText(text: string): boolean {
   const { length } = text
-  if (length > MAX_LOOPED_LENGTH || !hasRoomFor(length)) return false
+  if (!hasRoomFor(MAX_UNIT_BYTES * length)) return false
+  // Most strings are ASCII, so the length in bytes is assumed first, and corrected if necessary.
   const start = end
   writeNumber(TEXT, length)
   const first = end
-  let allBits = 0
-  for (let index = 0; index < length; index++) {
-    const code = charCodeAt.call(text, index)
-    allBits |= code
-    scratch[first + index] = code
+  const isCopied = length <= MAX_LOOPED_LENGTH && copyAscii(text, length)
+  const bytes = isCopied ? length : utf8Write.call(scratch, text, first, MAX_BYTES - first)
+  if (bytes !== length) {
+    if (!text.isWellFormed() || hasByteOrderMark(text)) return false
+    end = start
+    writeNumber(TEXT, bytes)
+    if (end !== first) utf8Write.call(scratch, text, end, bytes)
   }
-  const isAscii = allBits < 0x80
-  end = isAscii ? first + length : start
-  return isAscii
+  end += bytes
+  return true
 }
 
-function writeUnicode(text: string): boolean {
-  if (!hasRoomFor(text.length) || !text.isWellFormed() || hasByteOrderMark(text)) return false
-  const length = Buffer.byteLength(text)
-  if (!hasRoomFor(length)) return false
-  writeNumber(TEXT, length)
-  end += utf8Write.call(scratch, text, end)
+/** Copies a string to the current offset, and returns whether it is ASCII. */
+function copyAscii(text: string, length: number): boolean {
+  for (let index = 0; index < length; index++) {
+    const code = charCodeAt.call(text, index)
+    if (code >= 0x80) return false
+    scratch[end + index] = code
+  }
   return true
 }
 
