@@ -39,6 +39,8 @@ export interface Request {
   isPlaceable: boolean
   /** The version of the adapter on the caller's peer that makes this call. */
   simulates: number | undefined
+  /** The time that the caller had left when it sent the request. A real callee does not know how much of it the trips take. */
+  timeoutMs: number
   /** The last time at which a response still reaches the caller before its deadline. */
   dueAtMs: number
   /** Called when the object's code runs. */
@@ -172,7 +174,7 @@ export class Callees {
   }
 
   #longestWaitMs(machine: Machine, request: Request): number {
-    const longestMs = maxWaitMs(request.dueAtMs - this.#fleet.kernel.now)
+    const longestMs = maxWaitMs(request.timeoutMs)
     const queries = queriesOf(machine)
     if (queries === undefined) return longestMs
     if (queries.objects.get(this.#object)?.isElsewhere === true) return 0

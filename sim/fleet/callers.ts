@@ -13,7 +13,7 @@ import type { CallTarget } from '../../src/versions/author-api.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { addressOf, indexOfPeer, peerName } from '../names.ts'
-import { type CallConnection, CallConnections, type CallNetwork } from '../network/call-connections.ts'
+import { type CallConnection, CallConnections, type CallNetwork, type Trip } from '../network/call-connections.ts'
 
 type Target = NonNullable<CallTarget['to']>
 
@@ -135,17 +135,17 @@ export class ExternalClient extends Caller {
     this.#source = source
     if (source === undefined) return
     this.#isRefreshing = true
-    this.#send(source, () => {
+    this.#send(source, 'request', () => {
       const listed = this.#readStatus(source.callee)
-      this.#send(source, () => {
+      this.#send(source, 'response', () => {
         this.#isRefreshing = false
         this.#update(listed)
       })
     })
   }
 
-  #send(connection: CallConnection, arrive: () => void): void {
-    this.world.kernel.after(this.connections.drawTripMs(connection), EventKind.call, 0, 1, () => {
+  #send(connection: CallConnection, trip: Trip, arrive: () => void): void {
+    this.world.kernel.after(this.connections.drawTripMs(connection, trip), EventKind.call, 0, 1, () => {
       if (this.connections.delivers(connection)) arrive()
       else this.#isRefreshing = false
     })

@@ -105,6 +105,7 @@ export class SimulatedCall {
       version,
       simulates,
       isPlaceable: false,
+      timeoutMs: this.#route.leftMs,
       dueAtMs: this.begunAtMs + this.plan.timeoutMs,
       onRun: () => this.#onRun(),
       respond: (response) => this.#after(0, () => this.#onResponse(response))
@@ -115,8 +116,9 @@ export class SimulatedCall {
       return this.#after(connections.failedDialMs(this.callee), () => this.proceed(UNREACHED))
     this.#connection = connection
     connection.inFlight += 1
-    this.#travel(connection, connections.drawTripMs(connection), () => {
-      const backMs = connections.drawTripMs(connection)
+    request.timeoutMs -= Math.max(0, connection.readyAtMs - fleet.kernel.now)
+    this.#travel(connection, connections.drawTripMs(connection, 'request'), () => {
+      const backMs = connections.drawTripMs(connection, 'response')
       request.isPlaceable =
         queries !== undefined && mayBePlaced(queries.log.schema.versions(this.plan.class), this.plan)
       // One millisecond covers the rounding of times.

@@ -12,6 +12,8 @@ import type { Network } from './network.ts'
 /** A dial negotiates TCP, the choice of the encryption, Noise and the multiplexer. One more round trip opens the stream. */
 const DIAL_ROUND_TRIPS = 4
 
+export type Trip = 'request' | 'response'
+
 export interface CallNetwork {
   readonly kernel: Kernel
   readonly network: Network
@@ -86,11 +88,12 @@ export class CallConnections {
     return network.reaches(callee, callee) ? CONNECT_MS : 2 * links.delayMs(this.#node, callee)
   }
 
-  /** Returns the time that a request or a response takes, including the rest of the handshake. */
-  drawTripMs({ callee, delayMs, readyAtMs }: CallConnection): number {
-    const { kernel, network, random } = this.#world
+  /** Returns the time that a request or a response takes, including the rest of the handshake and the wait behind downloads. */
+  drawTripMs({ callee, delayMs, readyAtMs }: CallConnection, trip: Trip): number {
+    const { kernel, network, links, random } = this.#world
+    const queueMs = trip === 'request' ? links.queueMs(this.#node, callee) : links.queueMs(callee, this.#node)
     const jitterMs = random.fraction() * network.options.jitterMs
-    return Math.max(0, readyAtMs - kernel.now) + delayMs + jitterMs + network.slownessMs(callee) / 2
+    return Math.max(0, readyAtMs - kernel.now) + delayMs + queueMs + jitterMs + network.slownessMs(callee) / 2
   }
 
   /** Decides whether a message arrives. If it does not, the connection has its `noticedAtMs`. */

@@ -28,6 +28,10 @@ class Lines {
     this.#freeAt = new Float64Array(count)
     this.bytesPerMs = Float64Array.from({ length: count }, (_, index) => bytesPerMs(index))
   }
+  /** Returns how long a packet that reaches a link now waits in its router's queue. */
+  queueMs(line: number, now: number): number {
+    return Math.min(ROUTER_QUEUE_MS, Math.max(0, this.#freeAt[line]! - now))
+  }
   /** Queues a message that reaches a link at time `from`, and returns the time at which its last byte has crossed the link. */
   pass(line: number, bytes: number, from: number, mostWaitMs: number): number {
     const takesMs = bytes / this.bytesPerMs[line]!
@@ -144,6 +148,16 @@ export class Links {
     const { jitterMs, packetLoss = 0 } = this.#scenario.network
     const isLocal = this.#places === undefined ? this.#areTogether(from, to) : this.#places[from] === this.#places[to]
     return { roundTripMs: 2 * this.delayMs(from, to) + jitterMs, packetLoss: isLocal ? 0 : packetLoss }
+  }
+
+  /** Returns how long a packet would now wait behind other traffic on the links of both peers. It reserves no bandwidth. */
+  queueMs(from: number, to: number): number {
+    if (from === to || this.#areTogether(from, to)) return 0
+    const relay = this.#relayBetween(from, to)
+    if (relay >= 0) return this.queueMs(from, relay) + this.queueMs(relay, to)
+    const waitAt = (lines: Lines | undefined, node: number): number =>
+      lines?.queueMs(this.#sites?.of[node] ?? node, this.#kernel.now) ?? 0
+    return waitAt(this.#up, from) + waitAt(this.#down, to)
   }
 
   sizeOf(message: Message): number {

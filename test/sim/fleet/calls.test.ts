@@ -25,6 +25,22 @@ describe('sim/fleet: calls', () => {
     assert.deepEqual([bare.failed, bare.retried, bare.waited], [0, 0, 0])
   })
 
+  it('a call waits behind the pieces that fill a slow link', async () => {
+    const slow = { ...BETWEEN_PEERS, bandwidth: { up: '1Mbit/s', down: '1Mbit/s' } }
+    const idle = (await play({ ...slow, ...QUIET })).availability
+    const busy = (await play({ ...slow, 'upgrades.0.bundle': '5MB' })).availability
+    // Too few calls wait at their callee to move the median.
+    assert.ok(busy.waited < busy.calls / 4, JSON.stringify(busy))
+    assert.ok(idle.latency!.p50Ms < 30 && busy.latency!.p50Ms > 60, JSON.stringify([idle, busy]))
+  })
+
+  it('a callee waits for a share of the timeout that was sent, so a distant caller has no time left for a retry', async () => {
+    const migrating = { 'groups.size': 0, 'calls.failover': false, 'calls.version': 1, 'upgrades.0.transform': '20s' }
+    const near = (await play(migrating)).availability
+    const far = (await play({ ...migrating, 'network.delay': '600ms' })).availability
+    assert.ok(far.failed > 0 && far.retried / far.failed < near.retried / near.failed / 2, JSON.stringify([near, far]))
+  })
+
   it('a client with a stale status calls a member that is migrating, and then retries at another', async () => {
     const { availability, violations } = await play({ 'upgrades.0.transform': '8s', 'calls.version': 1 })
     assert.deepEqual([violations, availability.failed], [[], 0])
