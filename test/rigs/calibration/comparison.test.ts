@@ -54,7 +54,7 @@ describe('scripts/validate --real', () => {
 
   it('simulated peers that share their CPUs are informed later', async () => {
     const [[alone], [sharing]] = (await Promise.all(
-      [undefined, { count: 1, entryMs: 100 }].map((cpus) => simulate(fleet, immediateSchedule, 1, cpus))
+      [undefined, { count: 1, entryMs: 100, messageMs: 0 }].map((cpus) => simulate(fleet, immediateSchedule, 1, cpus))
     )) as [Run[], Run[]]
     assert.ok(alone!.informed.at(-1)! < 100 && sharing!.informed.at(-1)! >= 500, `${sharing!.informed}`)
   })

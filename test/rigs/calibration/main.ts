@@ -12,9 +12,9 @@ import { renderSvg } from '../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { installLineTools } from '../../harness/line.ts'
-import { callTableOf, compare, compareCalls, plotOf, quantileOf, tableOf } from './comparison.ts'
+import { callTableOf, compare, compareCalls, plotOf, tableOf } from './comparison.ts'
 import { simulate, simulateCalls } from './simulated.ts'
-import { type CallTotals, type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
+import { type CallTotals, type CpuTimes, type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
 
 const REST_MS = 2_000
 /** These upgrades are not compared. They install the object, and let the peers load and compile their code. */
@@ -73,8 +73,7 @@ interface Played {
   called: Record<string, CallTotals[]>
   /** The share of the time in which a peer waited for a CPU. */
   cpuWaitShare: number
-  /** The median CPU time in which a peer verifies and stores an entry. */
-  entryMs: number
+  cpuTimes: CpuTimes<number>
 }
 
 /** The delay of the injecting peer shifts all times of a run, so the few real runs take their sources from the whole range. */
@@ -94,38 +93,27 @@ async function play(): Promise<Played> {
   await rollouts.start()
   say(`${fleet.peers} peers know each other`)
   for (let run = 0; run < WARMING_RUNS; run++) await rollouts.upgrade(immediateSchedule)
+  // The first runs are slower, because the code is not compiled yet.
+  await rollouts.takeCpuTimes()
   const begunMs = performance.now()
   const waitedMs = rollouts.readCpuWaitMs()
   const real: Record<string, Run[]> = {}
-  const entriesMs: number[] = []
-  for (const [name, schedule] of chosen)
-    real[name] = await repeat(name, async (place) => {
-      const run = await rollouts.upgrade(schedule, place)
-      entriesMs.push(...(await rollouts.readEntryCpuMs()))
-      return run
-    })
+  for (const [name, schedule] of chosen) real[name] = await repeat(name, (place) => rollouts.upgrade(schedule, place))
+  const cpuTimes = await rollouts.takeCpuTimes()
   const cpuWaitShare = (rollouts.readCpuWaitMs() - waitedMs) / (performance.now() - begunMs)
   const called: Record<string, CallTotals[]> = {}
   for (const [name, schedule] of chosen)
     called[name] = await repeat(`${name} with calls`, (place) => rollouts.upgradeUnderCalls(schedule, place))
-  return {
-    real,
-    called,
-    cpuWaitShare,
-    entryMs: quantileOf(
-      entriesMs.sort((a, b) => a - b),
-      0.5
-    )
-  }
+  return { real, called, cpuWaitShare, cpuTimes }
 }
 
 installLineTools()
 const loadBefore = loadavg()[0]!
-const { real, called, cpuWaitShare, entryMs } = await play()
+const { real, called, cpuWaitShare, cpuTimes } = await play()
 const loadAverage = [loadBefore, loadavg()[0]!]
 const scenarios = []
 for (const [name, schedule] of chosen) {
-  const simulated = await simulate(fleet, schedule, SEEDS, { count: availableParallelism(), entryMs })
+  const simulated = await simulate(fleet, schedule, SEEDS, { count: availableParallelism(), ...cpuTimes })
   const shares = compareCalls(called[name]!, await simulateCalls(fleet, schedule, SEEDS))
   scenarios.push({ name, compared: compare(real[name]!, simulated), shares, real: real[name]!, simulated })
 }
@@ -135,7 +123,7 @@ const report = {
   overMs,
   loadAverage,
   cpuWaitShare,
-  entryMs,
+  cpuTimes,
   scenarios: scenarios.map(({ name, compared, shares }) => ({ name, compared, shares }))
 }
 if (values.out !== undefined) {
@@ -154,7 +142,9 @@ else {
   console.log(
     `load average ${loadAverage.join(' to ')}, and the peers waited for a CPU ${(100 * cpuWaitShare).toFixed(1)}% of the time`
   )
-  console.log(`a peer needed ${entryMs.toFixed(1)} ms of CPU time to verify and store an entry`)
+  console.log(
+    `a peer needed ${cpuTimes.entryMs.toFixed(1)} ms of CPU time for an entry, and ${cpuTimes.messageMs.toFixed(1)} ms for another message`
+  )
   for (const { name, compared, shares } of scenarios)
     console.log(`\n${name}\n${tableOf(compared)}\n${callTableOf(shares)}`)
 }

@@ -11,21 +11,24 @@ import { CallError } from '../../../src/errors.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { type Moment, Observer } from '../../harness/observer.ts'
 import { CLASS } from '../../harness/sized-upgrades.ts'
+import type { CpuTimes } from './timed-rollouts.ts'
 
 const observer = new Observer()
 let peer: RunningPeer | undefined
 let runningVersion = 0
 let calling: NodeJS.Timeout | undefined
 let calls: Promise<MadeCall>[] = []
-/** The CPU time of the main thread at the end of the last turn, and how much it has needed from there to store the last entry. */
-const cpu = { turnMs: 0, entryMs: 0 }
+/** The CPU time of the main thread at the end of the last turn. */
+let lastTurnMs = 0
+const cpuTimes: CpuTimes<number[]> = { entryMs: [], messageMs: [] }
 
 subscribe(TURNS, (message) => {
   const { events, put } = message as Turn
   const { user, system } = process.threadCpuUsage()
   const usedMs = (user + system) / 1000
-  if (put.some((key) => key.startsWith('entry/'))) cpu.entryMs = usedMs - cpu.turnMs
-  cpu.turnMs = usedMs
+  if (put.some((key) => key.startsWith('entry/'))) cpuTimes.entryMs.push(usedMs - lastTurnMs)
+  else if (events.length === 1 && events[0]!.type === 'message') cpuTimes.messageMs.push(usedMs - lastTurnMs)
+  lastTurnMs = usedMs
   for (const event of events)
     if (event.type === 'done' && event.command === 'serve' && event.ok) runningVersion = event.version
 })
@@ -36,7 +39,11 @@ export interface MadeCall {
   attempts: number
 }
 
-export const readEntryCpuMs = (): number => cpu.entryMs
+/** Returns the CPU times since the previous call. */
+export const takeCpuTimes = (): CpuTimes<number[]> => ({
+  entryMs: cpuTimes.entryMs.splice(0),
+  messageMs: cpuTimes.messageMs.splice(0)
+})
 
 /** Calls random hosts, each time at the version that this peer runs. */
 export function startCalls(everyMs: number, timeoutMs: number): void {

@@ -8,16 +8,19 @@ import { compile } from '../../../sim/scenario-file/compile.ts'
 import { loadScenario } from '../../../sim/scenario-file/files.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { PAYLOAD_SHARE } from '../../harness/line.ts'
-import { CALLS, type CallTotals, type Fleet, type Run } from './timed-rollouts.ts'
+import { CALLS, type CallTotals, type CpuTimes, type Fleet, type Run } from './timed-rollouts.ts'
 
-/** The real peers share a few CPUs, and all of them verify and store a new entry at almost the same moment. */
-export interface SharedCpus {
+/** The real peers share a few CPUs, and all of them verify, store and forward a new entry at almost the same moment. */
+export interface SharedCpus extends CpuTimes<number> {
   count: number
-  entryMs: number
 }
 
-/** By then, the first upgrade is long over. */
-const COMPARED_AT_MS = 600_000
+/** The peers start, install version 1, take an earlier upgrade, and then take the compared one. */
+const STARTS_WITHIN_MS = 30_000
+const EARLIER_AT_MS = 90_000
+const COMPARED_AT_MS = 200_000
+
+const inMs = (ms: number): string => `${ms.toFixed(1)}ms`
 
 function documentOf({ peers, bundleBytes, linkMbit, delayMs }: Fleet, hasCalls: boolean): object {
   const rate = `${(linkMbit * PAYLOAD_SHARE).toFixed(3)}Mbit/s`
@@ -34,11 +37,15 @@ function documentOf({ peers, bundleBytes, linkMbit, delayMs }: Fleet, hasCalls: 
   return {
     peers,
     groups: { size: 0 },
+    // Peers stay connected to those that have refused or replaced them as neighbours, and gossip uses these connections too. A
+    // fleet that starts formed has only the connections between neighbours.
+    start: `${STARTS_WITHIN_MS}ms`,
+    bootstrap: 1,
     network: { delay: `${delayMs}ms` },
     bandwidth: { up: rate, down: rate },
     host,
     // As in the real fleet, an earlier bundle has crossed the connections before the compared one.
-    upgrades: [upgrade, { ...upgrade, at: `${COMPARED_AT_MS}ms` }],
+    upgrades: [EARLIER_AT_MS, COMPARED_AT_MS].map((atMs) => ({ ...upgrade, at: `${atMs}ms` })),
     calls: { perSecond: hasCalls ? CALLS.perSecond : 0, deadline: `${CALLS.deadlineMs}ms`, from: 'fleet' },
     idle: `${CALLS.deadlineMs}ms`,
     writes: 0,
@@ -48,14 +55,15 @@ function documentOf({ peers, bundleBytes, linkMbit, delayMs }: Fleet, hasCalls: 
 
 /** Returns one run for each seed. @throws Error if a rule is violated or a peer does not upgrade */
 export async function simulate(fleet: Fleet, schedule: Schedule, seeds: number, cpus?: SharedCpus): Promise<Run[]> {
-  const processors = cpus && { count: cpus.count, open: `${cpus.entryMs.toFixed(1)}ms` }
+  // The measured times include what the peer sends in response, so sending has no cost of its own.
+  const processors = cpus && { count: cpus.count, open: inMs(cpus.entryMs), receive: inMs(cpus.messageMs) }
   const scenarios = await compileSeeds({ ...documentOf(fleet, false), processors }, schedule, seeds)
-  return scenarios.map((scenario) => timeLastUpgrade(new Simulator(scenario, {})))
+  return scenarios.map((scenario) => timeLastUpgrade(createSimulator(scenario)))
 }
 
 export async function simulateCalls(fleet: Fleet, schedule: Schedule, seeds: number): Promise<CallTotals[]> {
   return (await compileSeeds(documentOf(fleet, true), schedule, seeds)).map((scenario) => {
-    const simulator = new Simulator(scenario, {})
+    const simulator = createSimulator(scenario)
     simulator.advance(COMPARED_AT_MS - 1)
     const before = { ...simulator.clients.end() }
     const { upgraded } = timeLastUpgrade(simulator)
@@ -79,6 +87,16 @@ async function compileSeeds(written: object, schedule: Schedule, seeds: number):
   } finally {
     await rm(directory, { recursive: true })
   }
+}
+
+/**
+ * A real peer whose object runs in its own process does not rehearse, and a scenario file cannot say so. A peer that rehearses reads
+ * the bundle before it upgrades, which gives a future adapter the time to start.
+ */
+function createSimulator(scenario: Scenario): Simulator {
+  const simulator = new Simulator(scenario, {})
+  for (const { init } of simulator.machines) init.rehearses = false
+  return simulator
 }
 
 function timeLastUpgrade(simulator: Simulator): Run {
