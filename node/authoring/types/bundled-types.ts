@@ -34,15 +34,18 @@ export function bundledTypes(
     const path = join(directory, object)
     // Programs have no declarations, and generated modules use the declarations of the sources that they wrap.
     if (declared === undefined || !existsSync(path)) continue
-    const methods = methodsForClients(declared, access).map(({ name }) => name)
+    // The check and the choice of a past adapter also need the types of the methods that an access list reserves for classes.
+    const methods = methodsForClients(declared, undefined).map(({ name }) => name)
     const { text, unknown } = extractDeclarations(path, to, methods)
     files.set(typesFile(to), new TextEncoder().encode(text))
     untyped.set(
       to,
       unknown.map(({ method }) => method)
     )
-    if (unknown.length === 0 || !/\.[cm]?ts$/.test(path)) continue
-    const causes = [...Map.groupBy(unknown, ({ why }) => why)].map(
+    const open = new Set(methodsForClients(declared, access).map(({ name }) => name))
+    const noticed = unknown.filter(({ method }) => open.has(method))
+    if (noticed.length === 0 || !/\.[cm]?ts$/.test(path)) continue
+    const causes = [...Map.groupBy(noticed, ({ why }) => why)].map(
       ([why, some]) => `${some.map(({ method }) => method).join(', ')} (${why})`
     )
     notes.push(
