@@ -35,9 +35,9 @@ import {
   playPair
 } from './group-laws.ts'
 import { findSupplier } from './lost-fields.ts'
-import { withOddNumbers } from './odd-numbers.ts'
 import { RaceGenerator } from './races.ts'
 import { EXPLORATION_SHARE, Explorer, explore, nameOf, type Script, titleOf } from './scripts.ts'
+import { withOddNumbers, withUnusualContents } from './unusual-values.ts'
 
 export interface GroupCheckInit {
   setup: GroupSetup
@@ -95,11 +95,11 @@ const NOTABLE_SHARE = 0.1
 /** The number of differences in one field of one method that are examined. That takes much longer than finding them. */
 const MAX_EXAMINED = 6
 
-/** The shares of the histories that come on top of the others: reads across versions, reads around writes, large values, and odd numbers. */
+/** The shares of the histories that come on top of the others: reads across versions, reads around writes, large values, and each kind of unusual values. */
 const CROSS_SHARE = 0.05
 const REREAD_SHARE = 0.04
 const LARGE_SHARE = 0.04
-const ODD_SHARE = 0.1
+const UNUSUAL_SHARE = 0.1
 const MIN_EXTRA = 6
 /** The budget up to which those run, so that slow code still gets some of them. */
 const EXTENDED_BUDGET = 1.15
@@ -353,16 +353,16 @@ async function tryLargeValues(
   for (const history of large.slice(0, count)) if (mayGoOn(search, init)) await search.examine(history)
 }
 
-/** These numbers may be too large for correct code too. They get a budget of their own, since slow code has used up the rest. */
-async function tryOddNumbers(search: GroupSearch, generator: UpgradeGenerator, init: GroupCheckInit): Promise<void> {
+/** These values may be too large for correct code too. They get a budget of their own, since slow code has used up the rest. */
+async function tryUnusualValues(search: GroupSearch, generator: UpgradeGenerator, init: GroupCheckInit): Promise<void> {
   const draws = new Generator(init.seed + 3)
-  const budget = init.usedBudget() + ODD_SHARE / 2
-  const hasNumbers = ({ args }: ClientCall): boolean =>
-    listLeaves(args).some((leaf) => ['number', 'bigint'].includes(typeof leaf))
-  for (let left = countExtra(init, ODD_SHARE); left > 0 && mayGoOn(search, init, budget); left--) {
-    const history = generator.next()
-    if (history !== undefined && listClientCalls(history).some(hasNumbers))
-      await search.examine(withOddNumbers(history, draws))
+  for (const vary of [withOddNumbers, withUnusualContents]) {
+    const budget = init.usedBudget() + UNUSUAL_SHARE / 2
+    for (let left = countExtra(init, UNUSUAL_SHARE); left > 0 && mayGoOn(search, init, budget); left--) {
+      const history = generator.next()
+      const varied = history && vary(history, draws)
+      if (varied !== undefined) await search.examine(varied)
+    }
   }
 }
 
@@ -398,7 +398,7 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   if (init.beginLarge !== undefined) {
     init.beginLarge()
     await tryLargeValues(search, explorer, draws, init)
-    await tryOddNumbers(search, generator, init)
+    await tryUnusualValues(search, generator, init)
   }
   const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
   const { findings, compared, intended } = search

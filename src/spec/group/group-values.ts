@@ -25,7 +25,7 @@ const PEER_NAME = /(peer|node|host|zone|shard|member|server|region|target|destin
 const MAX_NUMBER = 10_000
 const MAX_KEPT = 16
 /** Only such strings become large. Others mostly name an entry or a peer, and a script needs those to be valid. */
-const CONTENT_NAME = /(text|body|content|data|payload|message|value|document|source|description)s?$/i
+export const CONTENT_NAME = /(text|body|content|data|payload|message|value|document|source|description)s?$/i
 const MAX_REUSED_LENGTH = 200
 
 const isReusable = (value: unknown): boolean =>

@@ -20,9 +20,9 @@ import {
   playGroup,
   shortenGroup
 } from './group-histories.ts'
-import { withOddNumbers } from './odd-numbers.ts'
 import { RaceGenerator } from './races.ts'
 import { EXPLORATION_SHARE, Explorer, explore, titleOf } from './scripts.ts'
+import { withOddNumbers, withUnusualContents } from './unusual-values.ts'
 
 export interface InvariantEvidence {
   names: string[]
@@ -44,8 +44,8 @@ const OVERTAKEN_SHARE = 0.3
 const OVERLAP_SHARE = 0.25
 /** The share of the histories without a race in which a day passes before one step, so that leases and offers expire. */
 const WAIT_SHARE = 0.3
-/** The histories with odd numbers come on top of the others. */
-const ODD_SHARE = 0.5
+/** The histories with unusual values come on top of the others. */
+const UNUSUAL_SHARE = 0.5
 /** The share of the histories in which all peers upgrade first, so that only the new code runs. */
 const UPGRADED_SHARE = 0.4
 
@@ -113,13 +113,17 @@ class InvariantSearch {
   }
 
   /** @param share the share of the histories and of the budget */
-  async run({ histories, usedBudget, progress }: GroupCheckInit, share: number, isOdd: boolean): Promise<void> {
+  async run({ histories, usedBudget, progress }: GroupCheckInit, share: number, isUnusual: boolean): Promise<void> {
     for (let made = 0; made < histories * share && usedBudget() < share; made++) {
       progress(EXPLORATION_SHARE + (made / histories) * (1 - EXPLORATION_SHARE))
       const history = this.#next()
       if (history === undefined || this.#hasEnded) return
-      await this.#examine(this.#adapt(isOdd ? withOddNumbers(history, this.#draws) : history))
+      await this.#examine(this.#adapt(isUnusual ? this.#vary(history) : history))
     }
+  }
+
+  #vary(history: GroupHistory): GroupHistory {
+    return withOddNumbers(history, this.#draws) ?? withUnusualContents(history, this.#draws) ?? history
   }
 
   /**
@@ -207,7 +211,7 @@ export async function checkInvariants(init: GroupCheckInit): Promise<InvariantsR
   init.beginLarge?.()
   // Any further progress would hide from the parent that large values are being tried.
   for (const search of init.beginLarge === undefined ? [] : searches)
-    await search.run({ ...init, usedBudget: measure(), progress: () => undefined }, ODD_SHARE, true)
+    await search.run({ ...init, usedBudget: measure(), progress: () => undefined }, UNUSUAL_SHARE, true)
   const idle = searches.filter(({ histories }) => histories === 0)
   return {
     classes: searches.map(({ service, histories, mutators, findings }) => {
