@@ -52,7 +52,7 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
     splitting: true,
     platform: 'node',
     format: 'esm',
-    target: 'node24',
+    target: 'node26',
     external: [...NATIVE, ...UNUSED],
     // Resolve libraries as Node does, without esbuild's extra export condition.
     conditions: [],

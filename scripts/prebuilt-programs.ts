@@ -40,8 +40,6 @@ const PROGRAMS: Record<PrebuiltName, Program> = {
 /** These files only define commands, and import each implementation when its command runs. Only `deploy` runs prebuilt. */
 const DEFINITIONS =
   /\/node\/cli\/[\w/-]+\/((authoring|fleet|local|task|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
-/** The namespace of this library has the same members as its default export. */
-const LIKE_DEFAULT = 'fast-check'
 
 process.chdir(join(import.meta.dirname, '..'))
 
@@ -76,7 +74,7 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node24',
+    target: 'node26',
     conditions: [],
     external: ['cbor-extract'],
     define: { 'import.meta': 'importMeta' },
@@ -103,7 +101,7 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
  */
 function checkImports(code: string): string {
   for (const [, variable, library] of code.matchAll(/(\w+)\s*=\s*__toESM\(\s*require\(\s*"([^"]+)"/g))
-    if (!isBuiltin(library!) && library !== LIKE_DEFAULT && code.includes(`${variable}.default`))
+    if (!isBuiltin(library!) && code.includes(`${variable}.default`))
       throw new Error(`a prebuilt program uses the default export of ${library}; use a named import instead`)
   return code
 }

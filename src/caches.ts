@@ -24,7 +24,7 @@ interface Cache<Key, Value> {
 
 /**
  * Returns the value that a Map or WeakMap has for a key. If it has none, the value is computed and stored first. This stands in for
- * `Map.prototype.getOrInsertComputed`, which Node 24 does not have.
+ * `Map.prototype.getOrInsertComputed`, because bundles also run on peers of upstart-peer 0.11.0 with Node.js 24.
  */
 export function getOrInsert<Key, Value>(cache: Cache<Key, Value>, key: Key, compute: () => NoInfer<Value>): Value {
   const known = cache.get(key)

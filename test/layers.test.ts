@@ -304,7 +304,7 @@ describe('layers', () => {
       globSync('{src,node,sim,scripts/src,test/rigs}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
     )
     // Repeatedly remove the files that import no remaining file. Only cycles and their importers are left.
-    for (let size = Number.POSITIVE_INFINITY; imported.size < size; ) {
+    for (let size = Number.POSITIVE_INFINITY; imported.size < size;) {
       size = imported.size
       for (const [file, targets] of imported) if (!targets.some((target) => imported.has(target))) imported.delete(file)
     }

@@ -166,6 +166,10 @@ describe('style', () => {
     )
   })
 
+  it('every property test is awaited, because it could not fail otherwise', () => {
+    assert.deepEqual(matches(under('test'), /^\s*fc\.assert\(/), [])
+  })
+
   it('no error is swallowed', () => {
     const product = under('src', 'node', 'sim', 'scripts', 'test/rigs', 'examples')
     const empty = product.filter(({ code }) => /\bcatch\s*(\([^)]*\))?\s*\{\s*\}/.test(code)).map(({ file }) => file)

@@ -17,10 +17,9 @@ const LOCKED = { 'darwin-x64': '26.10.0', 'linux-arm64': '26.15.1', 'linux-x64':
  * @param {() => string} [compiled] Returns the compile cache directory. In a checkout, all programs share a fixed directory.
  */
 export function start(name, program, compiled) {
-  const [major, minor] = process.versions.node.split('.').map(Number)
-  if (major < 24 || (major === 24 && minor < 11)) {
+  if (Number.parseInt(process.versions.node, 10) < 26) {
     const found = process.version + ' (' + process.execPath + ')'
-    console.error(name + ': node 24.11 or newer is needed, and this is ' + found + '. ' + adviseNode())
+    console.error(name + ': node 26 or newer is needed, and this is ' + found + '. ' + adviseNode())
     process.exitCode = 1
     return
   }

@@ -26,8 +26,6 @@ const HEAP_SHARE = 0.75
  * - Few objects survive a scavenge, so a single thread is faster than several.
  * - The heap may grow to 128 MiB before the first full collection.
  * - Marking in one pass takes half as long as incremental marking, and pauses do not matter here.
- *
- * Node exits with "bad option" if V8 does not know an option, so only options that Node 24 supports are listed.
  */
 export const HEAP_OPTIONS: readonly string[] = [
   '--min-semi-space-size=32',

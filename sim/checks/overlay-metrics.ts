@@ -30,7 +30,7 @@ export function measureOverlay(machines: readonly Machine[], indexOf: (peer: str
   const rootOf = (index: number): number => {
     let root = index
     while (parents[root] !== root) root = parents[root]!
-    for (let one = index; one !== root; ) {
+    for (let one = index; one !== root;) {
       const next = parents[one]!
       parents[one] = root
       one = next

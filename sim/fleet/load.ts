@@ -121,7 +121,7 @@ export class Load {
       return
     }
     const share = this.#share(service)
-    for (let at = fromMs; at < toMs; ) {
+    for (let at = fromMs; at < toMs;) {
       const next = Math.min(toMs, at + untilTurn(this.#overDay, this.#timeAt(at)))
       this.#flow(service, [at, this.fleetAt(at) * share], [next, this.fleetAt(next) * share])
       at = next

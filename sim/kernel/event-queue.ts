@@ -270,7 +270,7 @@ export class Kernel {
   #placeAll(list: number): void {
     const first = this.#lists[list]!
     this.#lists[list] = -1
-    for (let slot = first; slot >= 0; ) {
+    for (let slot = first; slot >= 0;) {
       const next = this.#links[2 * slot]!
       this.#place(slot)
       slot = next

@@ -14,7 +14,7 @@ import type { Action, Fault, Scenario, UpgradeAction } from '../scenario.ts'
 export function withActions(from: Scenario, kept: readonly Action[], gone = -1): Scenario {
   const isNeeded = (one: Action) => one.what === 'roster' && one.number === 1 && one.group !== gone
   let actions = from.actions.filter((one) => isNeeded(one) || kept.includes(one))
-  for (let before = -1; before !== actions.length; ) {
+  for (let before = -1; before !== actions.length;) {
     before = actions.length
     actions = actions.filter((action) => isComplete(action, actions, from.actions))
   }

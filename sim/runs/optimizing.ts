@@ -18,17 +18,13 @@ const HUGE = 50_000
  */
 const GROWTH_PERCENT = 80
 const HUGE_GROWTH_PERCENT = 300
-const IS_NODE_24 = Number.parseInt(process.versions.v8, 10) < 14
 /**
  * The census sketches live outside the heap. By default, each 30% growth of external memory triggers a full garbage collection,
- * which takes a minute with a million peers. The second flag is omitted on Node 24, where V8 would print an error for it.
+ * which takes a minute with a million peers.
  */
-const OUTSIDE_OF_HEAP = [
-  '--external-memory-accounted-in-global-limit',
-  ...(IS_NODE_24 ? [] : ['--external-memory-max-growing-factor=4'])
-]
+const OUTSIDE_OF_HEAP = ['--external-memory-accounted-in-global-limit', '--external-memory-max-growing-factor=4']
 /** Most of a peer's code never reaches TurboFan, so the cheaper compiler Maglev has to inline its many small methods. */
-const MORE_INLINING = IS_NODE_24 ? [] : ['--min-maglev-inlining-frequency=0.3', '--max-maglev-inline-depth=2']
+const MORE_INLINING = ['--min-maglev-inlining-frequency=0.3', '--max-maglev-inline-depth=2']
 
 /**
  * Sets the V8 flags for a fleet size.

@@ -62,7 +62,7 @@ function startConfined(): LineChannel {
 
 /** @param context answers the questions of the function */
 function request(channel: LineChannel, message: unknown, context?: Parameters<Decide>[0]): unknown {
-  for (channel.send(message); ; ) {
+  for (channel.send(message); ;) {
     const reply = channel.receive() as Reply | undefined
     if (reply === undefined) throw new Error('it has ended its process')
     if ('failure' in reply) throw new Error(reply.failure)

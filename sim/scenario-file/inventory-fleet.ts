@@ -43,7 +43,7 @@ export function buildInventory({ peers }: Pick<PeerList, 'peers'>, wanted: numbe
   const copies = wanted === peers.length ? units.map(() => 1) : copiesOf(units, peers.length, wanted)
   // Rounding may leave the fleet up to half a group short, so add peers to make up the difference.
   const chosen = units.flatMap((unit, index) => new Array<Unit>(copies[index]!).fill(unit))
-  for (let missing = wanted - chosen.reduce((sum, { members }) => sum + members.length, 0); missing > 0; ) {
+  for (let missing = wanted - chosen.reduce((sum, { members }) => sum + members.length, 0); missing > 0;) {
     const unit = chosen.at(-1) ?? units[0]!
     chosen.push(unit)
     missing -= unit.members.length

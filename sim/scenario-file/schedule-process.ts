@@ -39,7 +39,7 @@ export class LineChannel {
   /** Returns undefined if the other process has exited. */
   receive(): unknown {
     const parts: Buffer[] = []
-    for (let total = 0; parts.at(-1)?.at(-1) !== NEWLINE; ) {
+    for (let total = 0; parts.at(-1)?.at(-1) !== NEWLINE;) {
       const length = readSync(this.#input, this.#buffer)
       total += length
       if (length === 0 || total > MAX_LINE_BYTES) return undefined

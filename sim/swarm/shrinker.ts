@@ -50,7 +50,7 @@ export class Shrinker<Case> {
   ): Promise<void> {
     const length = (): number => listOf(this.#best).length
     for (let size = Math.ceil(length() / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2))
-      for (let from = first; from < length(); ) if (!(await this.attempt(without(this.#best, from, size)))) from += size
+      for (let from = first; from < length();) if (!(await this.attempt(without(this.#best, from, size)))) from += size
   }
 }
 
@@ -68,7 +68,7 @@ export async function shrink<Case>(
   maxRuns: number
 ): Promise<{ best: Case; runs: number }> {
   const shrinker = new Shrinker(failing, async (one) => ((await breaks(one)) ? one : undefined), maxRuns)
-  for (let before: Case | undefined; before !== shrinker.best; ) {
+  for (let before: Case | undefined; before !== shrinker.best;) {
     before = shrinker.best
     await simplify(shrinker)
   }

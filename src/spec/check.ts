@@ -283,7 +283,7 @@ class Check {
   async #replay(known: readonly (readonly Step[])[]): Promise<Partial<Tried>> {
     for (const steps of known) {
       const stage = isOfGroup(steps) ? this.#stages.group : this.#stages.main
-      if (stage === undefined || !isModelled(this.#spec, steps) || !isPossible(this.#setup, steps)) continue
+      if (stage === undefined || !(await isModelled(this.#spec, steps)) || !isPossible(this.#setup, steps)) continue
       const setup = { ...this.#setup, stage }
       this.#coverage.begin(steps.length)
       const found = await judge(setup, steps, { coverage: this.#coverage })

@@ -133,7 +133,7 @@ export class PieceHasher {
 
   update(chunk: Uint8Array): void {
     this.#whole.update(chunk)
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const part = chunk.subarray(at, at + this.#room)
       this.#piece.update(part)
       this.#taken += part.length
@@ -227,7 +227,7 @@ async function cutStream(chunks: AsyncIterable<Uint8Array>, least: number): Prom
   for await (const chunk of chunks) {
     whole.update(chunk)
     length += chunk.length
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const part = chunk.subarray(at, at + most - filled)
       window.set(part, filled)
       filled += part.length

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { mostAtOnce, Polls, type Stretch, union } from './audit.ts'
 
 const stretch = (fromMs: number, toMs: number): Stretch => ({ fromMs, toMs })
@@ -16,12 +16,12 @@ describe('counting the members of a group that were down (test harness)', () => 
     assert.deepEqual(union([stretch(5, 15), stretch(0, 5), stretch(20, 30)]), [stretch(0, 15), stretch(20, 30)])
   })
 
-  it('the maximum equals the result of counting at every moment', () => {
+  it('the maximum equals the result of counting at every moment', async () => {
     const stretches = fc.array(
       fc.tuple(fc.nat(30), fc.integer({ min: 1, max: 8 })).map(([from, length]) => stretch(from, from + length)),
       { maxLength: 4 }
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(stretches, { maxLength: 5 }), (members) => {
         const downAt = (atMs: number): number =>
           members.filter((one) => one.some(({ fromMs, toMs }) => fromMs <= atMs && atMs < toMs)).length

@@ -261,7 +261,7 @@ export class Load<State> {
     const { name = 'load', client, patienceMs } = this.#init
     this.#calls += 1
     const id = `${name}-${this.#calls}`
-    for (const endMs = performance.now() + patienceMs; ; ) {
+    for (const endMs = performance.now() + patienceMs; ;) {
       try {
         return await client.call({ ...request, id })
       } catch (error) {

@@ -279,7 +279,7 @@ describe('client', () => {
     await one.status()
     // Block the event loop, so that the peer's idle timer fires before the peer reads the request and before the client sees
     // the close.
-    for (const end = performance.now() + 2 * requestMs; performance.now() < end; );
+    for (const end = performance.now() + 2 * requestMs; performance.now() < end;);
     assert.equal((await one.status()).peer, a.network.peer)
   })
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { DenseSet } from '../../src/dense-set.ts'
 
 describe('dense set', () => {
-  it('property: it holds what a Set holds, in whatever order it came', () => {
-    fc.assert(
+  it('property: it holds what a Set holds, in whatever order it came', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 80 }), (numbers) => {
         const dense = new DenseSet()
         const set = new Set<number>()

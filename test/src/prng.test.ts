@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Generator } from '../../src/prng.ts'
 
 describe('prng', () => {
@@ -48,8 +48,8 @@ describe('prng', () => {
     assert.ok(chiSquared < 49.7, `chi-squared ${chiSquared} is beyond the 0.1 % quantile of 23 degrees of freedom`)
   })
 
-  it('shuffle() permutes, sample() chooses without repetition and leaves its list alone', () => {
-    fc.assert(
+  it('shuffle() permutes, sample() chooses without repetition and leaves its list alone', async () => {
+    await fc.assert(
       fc.property(fc.integer(), fc.uniqueArray(fc.integer()), fc.nat(20), (seed, list, count) => {
         const generator = new Generator(seed)
         const before = list.slice()

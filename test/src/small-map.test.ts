@@ -1,6 +1,6 @@
 /** SmallMap and SmallSet behave like `Map` and `Set` at every size. */
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { SmallMap, SmallSet } from '../../src/small-map.ts'
 
 const key = fc.integer({ min: 0, max: 60 })
@@ -13,8 +13,8 @@ const action = fc.oneof(
 const actions = fc.array(action, { maxLength: 200, size: 'max' })
 
 describe('small tables', () => {
-  it('property: a SmallMap holds what a Map holds, in its order', () => {
-    fc.assert(
+  it('property: a SmallMap holds what a Map holds, in its order', async () => {
+    await fc.assert(
       fc.property(actions, (list) => {
         const small = new SmallMap<number, number>()
         const map = new Map<number, number>()
@@ -34,8 +34,8 @@ describe('small tables', () => {
     )
   })
 
-  it('property: a SmallSet holds what a Set holds, in its order', () => {
-    fc.assert(
+  it('property: a SmallSet holds what a Set holds, in its order', async () => {
+    await fc.assert(
       fc.property(actions, (list) => {
         const small = new SmallSet<number>()
         const set = new Set<number>()

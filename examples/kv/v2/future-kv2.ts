@@ -107,7 +107,7 @@ export default class FutureKV2 extends Namespaces {
   async catchUp(): Promise<CaughtUp> {
     const done = await this.#replica.round()
     await this.sweep(this.#cells.rows('', ''))
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: Page<Entry2> = await this.page('flat', { after })
       await this.sweep(page.rows)
       after = page.next

@@ -8,7 +8,7 @@
  * - expiry: a value can have a TTL, but no value expires during a history
  * - the calls between members (prepare, accept, read and page)
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { alike, defineSpec, defineType, domain, fresh, type Kinds, oneOf } from 'upstart-peer/spec'
 
 /** A key that has, or had, a value. */

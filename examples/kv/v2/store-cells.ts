@@ -27,7 +27,7 @@ export class StoreCells implements Cells<Entry2> {
 
   *rows(prefix: string, after: string): Iterable<[string, Row<Entry2>]> {
     const rows = `${this.#space}/row/`
-    for (let from: string | undefined = after === '' ? undefined : rows + after; ; ) {
+    for (let from: string | undefined = after === '' ? undefined : rows + after; ;) {
       const chunk = [...this.#state.entries({ prefix: rows + prefix, after: from, limit: CHUNK })]
       for (const [key, row] of chunk) yield [key.slice(rows.length), row as unknown as Row<Entry2>]
       if (chunk.length < CHUNK) return

@@ -77,7 +77,7 @@ export function examineFile(
     const blob = committedId && beginBlob(size, committedId)
     window ??= Buffer.allocUnsafe(WINDOW_BYTES)
     let facts = undefined as ReturnType<typeof examineHead> | undefined
-    for (let at = 0, kept = 0; facts === undefined || at < size; ) {
+    for (let at = 0, kept = 0; facts === undefined || at < size;) {
       const fresh = window.subarray(kept, Math.min(WINDOW_BYTES, kept + size - at))
       if (readFully(opened.descriptor, fresh, at) < fresh.length) throw refuseChanged(file.path)
       at += fresh.length

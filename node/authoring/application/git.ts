@@ -81,7 +81,7 @@ export async function readBlobs(directory: string, ids: readonly string[]): Prom
   const input = ids.map((id) => `${id}\n`).join('')
   const output = (await runGit(directory, ['cat-file', '--batch'], { input, isNo: () => false }))!
   const blobs = new Map<string, Buffer>()
-  for (let at = 0; at < output.length; ) {
+  for (let at = 0; at < output.length;) {
     const start = output.indexOf('\n', at) + 1
     const [id, , size] = output.toString('latin1', at, start - 1).split(' ')
     at = size === undefined ? start : start + Number(size) + 1

@@ -68,7 +68,7 @@ export class RemoteBundle {
 
   async #readHeaders(): Promise<Map<string, Range>> {
     const files = new Map<string, Range>()
-    for (let start = 0, at = 0; ; ) {
+    for (let start = 0, at = 0; ;) {
       const { length, isExtension } = decodeBlock(await this.read({ offset: at, length: BLOCK }))
       if (!(length >= 0)) return files
       const offset = at + BLOCK

@@ -90,9 +90,6 @@ interface Link {
   upgrade: ClassUpgrade
 }
 
-/** Whether this release of Node can deny a process access to the network. */
-const CAN_DENY_NETWORK = process.allowedNodeEnvironmentFlags.has('--allow-net')
-
 function createSource(entry: Hashed, directory: string, unpack: (into: string) => Promise<unknown>): Source {
   const into = join(directory, entry.hash.slice(0, 16))
   let unpacking: Promise<string> | undefined
@@ -233,8 +230,7 @@ async function planGroup(
   return classes
 }
 
-const canRun = (upgrade: ClassUpgrade): boolean =>
-  decodeVersion(upgrade).isClass && (CAN_DENY_NETWORK || !upgrade.needs?.network)
+const canRun = (upgrade: ClassUpgrade): boolean => decodeVersion(upgrade).isClass
 
 /** Lists the versions of a class, starting with the oldest version that a peer may still serve. */
 function listServedVersions(
@@ -243,7 +239,7 @@ function listServedVersions(
   retired: number
 ): { links: Link[]; gaps: string[] } {
   const links = [newest]
-  for (let source: Source | undefined = newest.source; ; ) {
+  for (let source: Source | undefined = newest.source; ;) {
     const { from, past } = links[0]!.upgrade
     // The previous version is always included, even if its callers are no longer served, because peers upgrade from it.
     const isOlder = links.length > 1
@@ -276,8 +272,6 @@ function findObstacle(links: readonly Link[]): string | undefined {
     return 'the check does not run programs ("upstart rehearse" runs them on real data)'
   if (upgrades.every((one) => methodsForClients(one.interface, undefined).length === 0))
     return 'the check does not generate HTTP requests ("upstart rehearse --requests" replays recorded ones)'
-  if (!CAN_DENY_NETWORK && upgrades.some(({ needs }) => Boolean(needs?.network)))
-    return 'the class uses the network, and this release of Node cannot block network access for generated calls'
   return undefined
 }
 

@@ -199,7 +199,7 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
   if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} no longer has a specification`)
   const spec = await loadSpec(plan.spec)
   const code = await loadCode(plan)
-  if (!isModelled(spec, steps))
+  if (!(await isModelled(spec, steps)))
     throw new Refusal(
       'Usage',
       'the specification no longer allows the calls in this history; the next check will delete the history'

@@ -71,7 +71,7 @@ export class GroupObject {
   /** Starts the future simulation objects up to a version, as the first call for that version would. */
   async simulate(version: number): Promise<void> {
     const { node } = this
-    for (let highest = 0; highest < node.highest && node.highest < version; ) {
+    for (let highest = 0; highest < node.highest && node.highest < version;) {
       highest = node.highest
       this.#starting ??= node.simulate().finally(() => {
         this.#starting = undefined

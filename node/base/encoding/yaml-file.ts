@@ -35,7 +35,7 @@ export function readYamlBytes(path: string, refuse: (cause: unknown) => never): 
   let file: number | undefined
   try {
     file = openSync(path, 'r')
-    for (let length = 0; ; ) {
+    for (let length = 0; ;) {
       const count = readSync(file, bytes, length, bytes.length - length, null)
       if (count === 0) return bytes.subarray(0, length)
       length += count

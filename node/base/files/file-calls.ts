@@ -163,8 +163,7 @@ function loadWithKoffi(): Library | undefined {
 }
 
 /**
- * Loads the functions through Node's experimental FFI module. Node 24 lacks it, and early releases of Node 26 need
- * `--experimental-ffi`.
+ * Loads the functions through Node's experimental FFI module. Early releases of Node 26 need `--experimental-ffi`.
  */
 function loadWithFfi(): Library | undefined {
   const ffi = withoutWarning(() => process.getBuiltinModule('node:ffi'))
@@ -281,7 +280,7 @@ function readEvents(read: () => Buffer): FileEvent[] | undefined {
   const found: FileEvent[] = []
   let isComplete = true
   for (let events = read(); events.length > 0; events = read())
-    for (let at = 0; at < events.length; ) {
+    for (let at = 0; at < events.length;) {
       const end = at + EVENT_BYTES + events.readUInt32LE(at + 12)
       const mask = events.readUInt32LE(at + 4)
       if ((mask & IN_Q_OVERFLOW) !== 0) isComplete = false

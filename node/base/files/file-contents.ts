@@ -50,7 +50,7 @@ export interface Part {
 export function* dataIn(files: readonly number[], length: number, start = 0): Iterable<Part> {
   // For small files, reading everything is faster than asking the kernel where the holes are.
   const calls = length <= BLOCK_BYTES ? undefined : fileCalls()
-  for (let at = start; at < length; ) {
+  for (let at = start; at < length;) {
     let next: Part | undefined = calls === undefined ? { at, end: length } : undefined
     for (const file of calls === undefined ? [] : files) {
       const found = calls!.nextData(file, at)
@@ -236,5 +236,5 @@ export function* copyDifferences(source: number, target: number, before: number,
 }
 
 function writeAll(file: number, bytes: Buffer, position: number): void {
-  for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at, bytes.length - at, position + at)
+  for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at, bytes.length - at, position + at)
 }

@@ -9,9 +9,8 @@ import { walk } from './held-directory.ts'
 /** Removal is retried, because a process that was just killed may still create files in the tree, which causes ENOTEMPTY. */
 const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 } as const
 
-/** Removes a file or a symlink, if it exists. The `rmSync` of Node.js 24.11 leaves a dangling symlink in place. */
-export const removeFile = (path: string | Buffer): void =>
-  unlessCode(() => unlinkSync(path), undefined, 'ENOENT', 'ENOTDIR')
+/** Removes a file or a symlink, if it exists. */
+export const removeFile = (path: string | Buffer): void => rmSync(path, { force: true })
 
 /** Removes a symlink without looking at its target, which may be on a hanging mount. */
 export const removeSymlink = (path: string): void => unlinkSync(path)
@@ -22,15 +21,10 @@ export const removeIfEmpty = (path: string): void =>
 
 /** Removes a file or a directory tree, if it exists. */
 export function removeTreeSync(path: string): void {
-  const isDirectory = unlessCode(() => lstatSync(path).isDirectory(), false, 'ENOENT', 'ENOTDIR')
-  if (!isDirectory) {
-    removeFile(path)
-    return
-  }
   try {
     rmSync(path, REMOVAL)
   } catch (error) {
-    if (!hasCode(error, 'EACCES', 'EPERM')) throw error
+    if (!hasCode(error, 'EACCES', 'EPERM') || !lstatSync(path).isDirectory()) throw error
     for (const { directory, status } of walk(path)) if (status.isDirectory()) directory.unlock()
     rmSync(path, REMOVAL)
   }

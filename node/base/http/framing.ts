@@ -90,7 +90,7 @@ function readFields(text: string, isStrict: boolean): Fields {
   }
   let kept = ''
   let from = 0
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const colon = text.indexOf(':', at)
     const end = text.indexOf('\r\n', colon) + 2
     // Most headers can be ruled out by the length of their name alone.
@@ -169,7 +169,7 @@ export function without(text: string, names: readonly string[]): string {
 /** Parses the headers in the text of a head into name-value pairs. */
 export function pairsIn(text: string): Headers {
   const pairs: Headers = []
-  for (let at = text.indexOf('\r\n') + 2; at < text.length; ) {
+  for (let at = text.indexOf('\r\n') + 2; at < text.length;) {
     const colon = text.indexOf(':', at)
     const end = text.indexOf('\r\n', at)
     if (colon === -1 || end === at) break

@@ -155,7 +155,7 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
 }
 
 async function writeRest(sent: BodyChunks, write: (piece: BodyChunk) => Promise<Value>): Promise<void> {
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const piece = await sent.next(Number.POSITIVE_INFINITY)
     const wanted = await write(piece)
     more = piece.more && wanted === true

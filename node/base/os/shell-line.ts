@@ -152,7 +152,7 @@ function programsOf(commands: readonly SimpleCommand[]): NeededProgram[] {
 export function parseShellLine(line: string): SimpleCommand[] | undefined {
   const commands: SimpleCommand[] = []
   let after: SimpleCommand['after'] | undefined = ';'
-  for (let at = 0; at < line.length; ) {
+  for (let at = 0; at < line.length;) {
     const rest = line.slice(at)
     const [blank] = /^(?:[ \t]+|\\\n|#[^\n]*)/.exec(rest) ?? []
     const [operator] = OPERATOR.exec(rest) ?? []

@@ -187,7 +187,7 @@ export class ChangedRows {
     }
     const pages = new Set([...changed].filter(mayOverflow))
     const trunks = new Set<number>()
-    for (let trunk = header.readUInt32BE(32); pages.size > 0 && trunk > 0 && !trunks.has(trunk); ) {
+    for (let trunk = header.readUInt32BE(32); pages.size > 0 && trunk > 0 && !trunks.has(trunk);) {
       const free = before.read(trunk)
       trunks.add(trunk)
       pages.delete(trunk)

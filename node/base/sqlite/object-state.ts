@@ -172,7 +172,7 @@ export class ObjectState implements ChainStore {
   keepSpaces(kept: ReadonlySet<string>): void {
     const next = this.#db.prepare('SELECT space FROM entry WHERE space > ? ORDER BY space LIMIT 1')
     const remove = this.#db.prepare('DELETE FROM entry WHERE space = ?')
-    for (let space = ''; ; ) {
+    for (let space = ''; ;) {
       const row = next.get(space) as { space: string } | undefined
       if (row === undefined) return
       space = row.space

@@ -4,9 +4,7 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 
-const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
-
-if (1000 * major + minor < 24_011)
-  throw new Refusal('Usage', `upstart-peer needs Node.js 24.11 or newer, but this is ${process.versions.node}`, {
+if (Number.parseInt(process.versions.node, 10) < 26)
+  throw new Refusal('Usage', `upstart-peer needs Node.js 26 or newer, but this is ${process.versions.node}`, {
     fix: 'run the program with a newer Node.js'
   })

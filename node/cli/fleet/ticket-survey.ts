@@ -37,7 +37,7 @@ export async function forEachConcurrently<Item>(
   items: readonly Item[],
   use: (item: Item) => Promise<void>
 ): Promise<void> {
-  for (let next = 0; next < items.length; ) {
+  for (let next = 0; next < items.length;) {
     const work = async (): Promise<void> => {
       while (next < items.length) await use(items[next++]!)
     }
@@ -151,7 +151,7 @@ export class TicketSurvey {
 
   async #ask({ peer, addresses }: SurveyedPeer): Promise<'current'> {
     await this.#withControl(peer, [...addresses], async (control) => {
-      for (let known: Trust | undefined; known !== this.trust; ) {
+      for (let known: Trust | undefined; known !== this.trust;) {
         known = this.trust
         for (const root of await control.roots(known.root.version)) this.trust = this.trust.withRoot(root)
       }

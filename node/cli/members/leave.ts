@@ -76,7 +76,7 @@ async function confirmMajority(
   const responses = await Promise.all(asked.map((one) => askEach(connect, root, [one], responds)))
   const failed = asked.filter((_, at) => responses[at]![0] !== true).map(({ peer }) => peer)
   if (predictLostMajority(status, roster.group, { leaving, failed }) === undefined) return
-  for (const end = performance.now() + NOTICE_MS; performance.now() < end; ) {
+  for (const end = performance.now() + NOTICE_MS; performance.now() < end;) {
     await delay(POLL_MS)
     const later = await fetchStatus(connect, options)
     requireMajority(later, roster, leaving, isMember(later) ? [] : failed)

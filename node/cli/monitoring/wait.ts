@@ -115,7 +115,7 @@ export async function pollOutcome<Read extends Reading>(
     const settling = new Settling(options.settle)
     let silence: string | undefined
     let statusMs = 0
-    for (let status = await connection.status(); ; ) {
+    for (let status = await connection.status(); ;) {
       const isLast = timeLeft() <= 0
       const reading = await read(status, isLast)
       const isFinal = silence === undefined && settling.isFinal(reading, Date.parse(status.at), isLast)

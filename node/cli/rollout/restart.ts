@@ -55,8 +55,7 @@ const ORDER_MS = 10 * 60_000
 const MAX_NOTE = 200
 
 type Ending =
-  | NonNullable<PlanStep['end']>
-  | { outcome: 'time is over'; reason: string; peer?: undefined; remedy?: undefined }
+  NonNullable<PlanStep['end']> | { outcome: 'time is over'; reason: string; peer?: undefined; remedy?: undefined }
 type Sign = (order: PlannedOrder, now: number) => Uint8Array
 
 export async function restart(

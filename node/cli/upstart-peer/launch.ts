@@ -11,9 +11,8 @@ function tuneForTransfers(): void {
   const { setFlagsFromString } = process.getBuiltinModule('node:v8')
   // Bundle transfers allocate many short-lived buffers. Without this flag, every 64 MB of them triggers a full garbage collection.
   setFlagsFromString('--external-memory-accounted-in-global-limit')
-  // By default, a collection runs whenever buffer memory has grown by 30%, which dominates the cost of a bundle transfer. The V8 in
-  // Node 24 does not know this flag and would write an error to stderr.
-  if (Number.parseInt(process.versions.v8, 10) >= 14) setFlagsFromString('--external-memory-max-growing-factor=4')
+  // By default, a collection runs whenever buffer memory has grown by 30%, which dominates the cost of a bundle transfer.
+  setFlagsFromString('--external-memory-max-growing-factor=4')
 }
 
 const args = process.argv.slice(2)

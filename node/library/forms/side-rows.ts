@@ -210,7 +210,7 @@ export class SideRows {
 
   spaces(): string[] {
     const found: string[] = []
-    for (let after: string | undefined; ; ) {
+    for (let after: string | undefined; ;) {
       const [row] = this.#state.entries({ prefix: RESERVED, limit: 1, ...(after === undefined ? {} : { after }) })
       if (row === undefined) return found
       const space = spaceIn(row[0].slice(RESERVED.length))
@@ -264,7 +264,7 @@ export function* ownEntries(
 ): Iterable<[string, Value]> {
   const { prefix = '', limit = Number.POSITIVE_INFINITY } = options
   let { after } = options
-  for (let left = limit; left > 0; ) {
+  for (let left = limit; left > 0;) {
     let hasRows = false
     for (const [key, value] of state.entries({ prefix, limit: left, ...(after === undefined ? {} : { after }) })) {
       hasRows = key.startsWith(RESERVED)

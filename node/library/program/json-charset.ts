@@ -1,6 +1,5 @@
 /** Decodes a JSON body, and encodes its replacement in the same character set (SPEC Y33). */
 import { isAscii, isUtf8 } from 'node:buffer'
-import type { TextDecoder as Decoder } from 'node:util'
 
 export interface DecodedJson {
   /** It includes the byte order mark. */
@@ -19,10 +18,6 @@ export function charsetOf(contentType: string | null): string {
     return 'utf-8'
   }
 }
-
-/** Outside of a stream, Node.js 24.11 reads windows-1252 as Latin-1, which has no euro sign. */
-export const decodeWhole = (decoder: Decoder, bytes: Uint8Array): string =>
-  decoder.decode(bytes, { stream: decoder.encoding === 'windows-1252' })
 
 /** JSON begins with a byte order mark or with an ASCII character. */
 function detectUtf16([first, second]: Uint8Array): string | undefined {
@@ -67,7 +62,7 @@ export function decodeJson(bytes: Uint8Array, declared: string): DecodedJson {
   // Some frameworks declare Latin-1 for any body, including one in UTF-8.
   const isUnicode = declared.startsWith('utf-') || (!isAscii(bytes) && isUtf8(bytes))
   const charset = detectUtf16(bytes) ?? (isUnicode ? 'utf-8' : declared)
-  const text = decodeWhole(new TextDecoder(charset, { fatal: true, ignoreBOM: true }), bytes)
+  const text = new TextDecoder(charset, { fatal: true, ignoreBOM: true }).decode(bytes)
   if (charset.startsWith('utf-')) return { text, encode: (written) => encodeJson(written, charset) }
   return { text, encode: (written) => encodeWith(listCharacters(bytes, charset), written) }
 }

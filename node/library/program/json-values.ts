@@ -3,10 +3,8 @@
  * and become bigints if a JavaScript number cannot represent them. Values that the conversion would silently alter are
  * rejected.
  */
-
 import { Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
-import { decodeWhole } from './json-charset.ts'
 
 /** This feature of `JSON` is missing from TypeScript's type declarations. */
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown }
@@ -156,7 +154,7 @@ const shortened = (source: string): string => (source.length > 40 ? `${source.sl
 export function decodeBody(body: Uint8Array, contentType = ''): string {
   const charset = /;[\t ]*charset=[\t ]*"?([^\s";]+)/i.exec(contentType)?.[1] ?? 'utf-8'
   try {
-    return decodeWhole(new TextDecoder(charset, { fatal: true }), body)
+    return new TextDecoder(charset, { fatal: true }).decode(body)
   } catch (cause) {
     const fix = 'send UTF-8, or declare the charset in the content type'
     throw new Refusal('Malformed', `the body is not valid ${charset}`, { fix, cause })

@@ -24,7 +24,7 @@ export async function* pagesOf<E extends Entry>(
   peer: string,
   since: Ballot
 ): AsyncGenerator<Page<E>> {
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const found: Page<E> = await page(peer, { since, after })
     yield found
     after = found.next

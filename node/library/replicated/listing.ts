@@ -24,7 +24,7 @@ export async function collect<E extends Entry>(
 ): Promise<[cell: string, entry: E][]> {
   const limit = Math.max(1, Math.min(query.limit ?? MAX_LISTED, MAX_LISTED))
   const found: [string, E][] = []
-  for (let after: string | null = query.after ?? ''; after !== null && found.length < limit; ) {
+  for (let after: string | null = query.after ?? ''; after !== null && found.length < limit;) {
     const asked: PageQuery = { prefix: query.prefix ?? '', after }
     const pages: Page<E>[] = await retry(() => majorityOfPages(ask(asked)))
     const reach =

@@ -364,7 +364,7 @@ export class Member<E extends Entry> {
   async tidy(): Promise<void> {
     const now = this.#clock.now()
     const recent = atTime(timeOf(this.#cells.reserved) - HORIZON_MS - SLACK_MS)
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const { rows, next } = this.#acceptor.page({ since: this.#tidied, after })
       if (!this.#hasRecent) for (const [cell, { ballot }] of rows) if (ballot > recent) this.#arrivals.add(cell)
       const cells = rows.flatMap(([cell, { entry }]) => (this.#port.expiry.apply(entry, now) ? [cell] : []))

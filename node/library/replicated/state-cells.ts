@@ -81,7 +81,7 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
   }
 
   *rows(prefix: string, after: string): Iterable<[string, Row<E>]> {
-    for (let from: string | undefined = after === '' ? undefined : this.#rows + after; ; ) {
+    for (let from: string | undefined = after === '' ? undefined : this.#rows + after; ;) {
       const chunk = [...this.#state.entries({ prefix: this.#rows + prefix, after: from, limit: CHUNK })]
       for (const [key, row] of chunk) yield [key.slice(this.#rows.length), this.#rowOf(row)]
       if (chunk.length < CHUNK) return

@@ -61,7 +61,7 @@ const inMemory = (bytes: Uint8Array): Source => ({
 
 async function readRange(handle: Source, offset: number, length: number): Promise<Uint8Array> {
   const bytes = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
-  for (let at = 0; at < length; ) {
+  for (let at = 0; at < length;) {
     const { bytesRead } = await handle.read(bytes, at, length - at, offset + at)
     if (bytesRead === 0)
       throw new Refusal('Malformed', 'upgrade file: unexpected end of file', { fix: 'pack or copy the file again' })

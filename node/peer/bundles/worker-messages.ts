@@ -38,8 +38,7 @@ export interface ThreadData {
 
 export type Request = { id: number; work: Work }
 export type Answer =
-  | { id: number; ok: true; result: WorkResult[Work['kind']] }
-  | { id: number; ok: false; error: ErrorFields }
+  { id: number; ok: true; result: WorkResult[Work['kind']] } | { id: number; ok: false; error: ErrorFields }
 
 export const recordName = (bundle: string): string => `${bundle}.files`
 export const piecesName = (bundle: string): string => `${bundle}.pieces`

@@ -51,7 +51,7 @@ export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
 /** Yields the request body, and disconnects a client that is too slow. Only the time spent waiting for the client counts. */
 async function* withMinimumRate(request: IncomingMessage, delayMs: number): AsyncGenerator<Uint8Array, undefined> {
   const chunks = request[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>
-  for (let leftMs = delayMs; ; ) {
+  for (let leftMs = delayMs; ;) {
     const since = performance.now()
     const timer = setTimeout(() => request.destroy(), leftMs).unref()
     const next = await chunks.next().finally(() => clearTimeout(timer))

@@ -616,7 +616,7 @@ export class ProxyConnection implements PassedRequest {
   #readHead(exchange: Exchange, piece: Buffer): void {
     const bytes = exchange.partial.length === 0 ? piece : Buffer.concat([exchange.partial, piece])
     const { method, isOld } = exchange.head
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const found = readResponseHead(bytes, at, method)
       if (found === undefined) {
         // Copy the bytes, because the buffer is reused.

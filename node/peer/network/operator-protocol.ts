@@ -503,7 +503,7 @@ export class Control extends RequestWire<Reply> {
   /** The peer's entries and statements with their signers. */
   async signed(): Promise<SignedItem[]> {
     const items: SignedItem[] = []
-    for (let page = MAX_SIGNED; page === MAX_SIGNED; ) {
+    for (let page = MAX_SIGNED; page === MAX_SIGNED;) {
       const answer = expected(await this.#request({ op: 'signed', from: items.length }), 'signed')
       page = answer.items.length
       // A later release may add new kinds of statements. Unknown kinds are treated as belonging to the operator role.

@@ -33,12 +33,10 @@ export type SandboxSetting = 'none' | 'bwrap' | 'auto' | null
 
 /** The sandbox available on this host: either the path of bubblewrap, or the reason why it cannot be used and how to fix that. */
 export type Sandbox =
-  | { bwrap: string; keepsHostName?: true }
-  | { bwrap: null; isInstalled: boolean; reason: string; fix: string }
+  { bwrap: string; keepsHostName?: true } | { bwrap: null; isInstalled: boolean; reason: string; fix: string }
 
 /** Without this flag, SIGUSR1 opens a debugger port on loopback, which exposes all data in the process to every local user. */
 const NO_DEBUGGER = '--disable-sigusr1'
-const NODE_FLAGS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) ? [NO_DEBUGGER] : []
 
 const isBuilt = import.meta.url.endsWith('.js')
 /**
@@ -168,7 +166,7 @@ export function commandLine(
   args: string[],
   nodeFlags: readonly string[] = []
 ): CommandLine {
-  const node = [process.execPath, ...NODE_FLAGS, ...nodeFlags, main, ...args]
+  const node = [process.execPath, NO_DEBUGGER, ...nodeFlags, main, ...args]
   if (bwrap === null) return { command: node[0]!, args: node.slice(1) }
   const { workDirectory, writable, network } = confinement
   const addsCapabilities = !withoutCapabilities.has(bwrap)
@@ -191,7 +189,7 @@ function stablePathFlags({ attemptDirectory, workDirectory }: Confinement): stri
 
 /** Returns the command line that runs a module of upstart-peer itself, with access to one directory. */
 export function confinedModule(bwrap: string | null, module: string, directory: string): CommandLine {
-  const args = [...NODE_FLAGS, module]
+  const args = [NO_DEBUGGER, module]
   if (bwrap === null) return { command: process.execPath, args }
   const flags = bubblewrapFlags({ readable: [], writable: [directory], network: false }, false)
   return { command: bwrap, args: [...flags, '--', process.execPath, ...args] }

@@ -170,7 +170,7 @@ export async function askPeer(
 ): Promise<View> {
   const id = randomUUID()
   asPeer(data, (at) => writeJson(requestFile(at, name), { ...request, id }, false))
-  for (let waitedMs = 0; ; ) {
+  for (let waitedMs = 0; ;) {
     const answer = asPeer(data, (at) => received<Answer>(answerFile(at, name)))
     if (answer?.id === id) {
       if ('refusal' in answer) throw receivedRefusal('Usage', answer.refusal)

@@ -3,16 +3,7 @@ import { Facts, scriptOf } from './remote-host.ts'
 import type { Ssh } from './ssh/ssh.ts'
 
 type ProbeKind =
-  | 'readable'
-  | 'writable'
-  | 'program'
-  | 'checksum'
-  | 'script'
-  | 'processes'
-  | 'size'
-  | 'space'
-  | 'native'
-  | 'listeners'
+  'readable' | 'writable' | 'program' | 'checksum' | 'script' | 'processes' | 'size' | 'space' | 'native' | 'listeners'
 
 export type Probe = readonly [kind: ProbeKind, value: string]
 

@@ -12,7 +12,7 @@ import {
   SyntaxKind,
   type TypeAliasDeclaration,
   type VariableDeclaration
-} from 'typescript/unstable/ast'
+} from 'typescript/ast'
 import {
   API,
   type Checker,
@@ -21,7 +21,7 @@ import {
   SignatureKind,
   SymbolFlags,
   type Type
-} from 'typescript/unstable/sync'
+} from 'typescript/sync'
 
 export interface Declaration {
   name: string
@@ -68,7 +68,7 @@ export class Declarations {
   constructor(root: string, project: string) {
     this.#root = root
     this.#api = new API({ cwd: root })
-    const [found] = this.#api.updateSnapshot({ openProjects: [project] }).getProjects()
+    const [found] = this.#api.createSnapshot({ openProjects: [project] }).getProjects()
     const { program, checker } = found!
     this.#checker = checker
     this.#exportsOf = (module) => {

@@ -59,7 +59,7 @@ export class Ingest {
    */
   restore(entries: readonly Uint8Array[], statements: Parameters<StatementSet['restore']>[0]): void {
     let left = this.#trust.openStoredEntries?.(entries) ?? entries.map((bytes) => this.#trust.openEntry(bytes))
-    for (let before = -1; before !== left.length; ) {
+    for (let before = -1; before !== left.length;) {
       before = left.length
       left = left.filter((entry) => this.#addEntry(entry).what === 'orphan')
     }

@@ -201,7 +201,7 @@ export class FurthestBehind extends Ranking {
 /** The index of the first candidate with a higher place, or the length if there is none. */
 function firstAbove(ranked: readonly Candidate[], place: number): number {
   let low = 0
-  for (let high = ranked.length; low < high; ) {
+  for (let high = ranked.length; low < high;) {
     const middle = (low + high) >> 1
     if (ranked[middle]!.place > place) high = middle
     else low = middle + 1

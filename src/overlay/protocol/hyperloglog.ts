@@ -147,7 +147,7 @@ function sigma(share: number): number {
   let x = share
   let y = 1
   let z = share
-  for (let before = -1; before !== z; ) {
+  for (let before = -1; before !== z;) {
     before = z
     x *= x
     z += x * y
@@ -162,7 +162,7 @@ function tau(share: number): number {
   let x = share
   let y = 1
   let z = 1 - share
-  for (let before = -1; before !== z; ) {
+  for (let before = -1; before !== z;) {
     before = z
     x = Math.sqrt(x)
     y *= 0.5

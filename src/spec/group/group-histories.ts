@@ -430,7 +430,7 @@ export async function shortenGroup(
   })
   await attempt(without((step) => isFault(step) || step.do === 'heal'))
   await attempt({ ...without((step) => step.do === 'move' && step.phase === 'undone'), last: 'new' })
-  for (let before = Number.POSITIVE_INFINITY; best.steps.length < before; ) {
+  for (let before = Number.POSITIVE_INFINITY; best.steps.length < before;) {
     before = best.steps.length
     for (const step of best.steps.toReversed()) await attempt(without((one) => one === step))
   }

@@ -6,7 +6,7 @@ import { Generator as Draws } from '../../prng.ts'
 import { judge } from '../judge/judge.ts'
 import type { Side } from '../model/model.ts'
 import type { Coverage } from './coverage.ts'
-import { type Pools, RandomHistory, type RandomOptions } from './random-histories.ts'
+import { drawPools, type Pools, RandomHistory, type RandomOptions } from './random-histories.ts'
 import { inOrder, shortened } from './shorten.ts'
 import { type CheckSetup, callStep, MEMBERS, type Step, type Violation } from './steps.ts'
 
@@ -29,7 +29,7 @@ export async function tryInGroups(
   options: RandomOptions,
   coverage: Coverage
 ): Promise<Violation | undefined> {
-  const pools: Pools = new Map()
+  const pools = await drawPools(setup, options)
   for (let number = 0; number < options.histories; number++) {
     const steps = new GroupHistory(setup, options, number, pools).steps()
     coverage.begin(steps.length)

@@ -227,7 +227,7 @@ class Trial {
     this.wasCut = false
     for (const sequence of sequences(this.#setup.spec, this.#calls, length)) {
       const weaving = this.#weave(sequence, this.#setup, this.#alike)
-      for (let next = weaving.next(); !next.done; ) {
+      for (let next = weaving.next(); !next.done;) {
         const { violation, wasHeld } = await this.#judge(next.value, length)
         if (violation !== undefined) return violation
         if (this.#coverage.calls > end) {

@@ -3,7 +3,7 @@
  * different methods before and after the upgrade. As a result, states grow large and then shrink again, which rarely happens if
  * all methods are equally likely.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { getOrInsert } from '../../caches.ts'
 import { Generator as Draws } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
@@ -33,7 +33,7 @@ export interface RandomOptions {
 }
 
 /** The pool of argument values for each domain, shared by all histories. */
-export type Pools = Map<Domain<any>, readonly Value[]>
+export type Pools = ReadonlyMap<Domain<any>, readonly Value[]>
 
 const LONG_EVERY = 40
 /** The number of random values to generate for each domain. */
@@ -74,7 +74,7 @@ export async function tryRandom(
   options: RandomOptions,
   coverage: Coverage
 ): Promise<Violation | undefined> {
-  const pools: Pools = new Map()
+  const pools = await drawPools(setup, options)
   for (let number = 0; number < options.histories; number++) {
     const history = new RandomHistory(setup, options, number, pools)
     const steps = history.steps()
@@ -86,11 +86,17 @@ export async function tryRandom(
   return undefined
 }
 
-/** Returns a domain's small values, followed by values from its generator. */
-function drawPool(domain: Domain<any>, seed: number): readonly Value[] {
-  const drawn = fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
-  // Normalize -0 to 0.
-  return [...domain.small, ...drawn].map((value) => (value === 0 ? 0 : frozen(value)))
+/** Gives each domain its small values, followed by values from its generator. */
+export async function drawPools({ spec }: CheckSetup, { seed }: RandomOptions): Promise<Pools> {
+  const methods = [spec.old, spec.new].flatMap((type) => Object.values(type.methods))
+  const pools = new Map<Domain<any>, readonly Value[]>()
+  for (const domain of new Set(methods.flatMap(({ args }) => args as Domain<any>[]))) {
+    const drawn = await fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
+    // Normalize -0 to 0.
+    const values = [...domain.small, ...drawn].map((value) => (value === 0 ? 0 : frozen(value)))
+    pools.set(domain, values)
+  }
+  return pools
 }
 
 interface Weighted {
@@ -203,7 +209,7 @@ export class RandomHistory {
 
   #valuesOf(domain: Domain<any>): readonly Value[] {
     return getOrInsert(this.#chosen, domain, () => {
-      const pool = getOrInsert(this.#pools, domain, () => drawPool(domain, this.#options.seed))
+      const pool = this.#pools.get(domain)!
       const few = () => Array.from({ length: this.#draws.between(1, 3) }, () => this.#draws.pick(pool))
       return this.#draws.pick([() => pool.slice(0, domain.small.length), few, () => pool])()
     })

@@ -83,7 +83,7 @@ class Shortener {
   }
 
   async #dropSingly(): Promise<void> {
-    for (let dropped = true; dropped; ) {
+    for (let dropped = true; dropped;) {
       dropped = false
       for (let at = 0; at < this.best.lines.length - 1 && !dropped; at++)
         dropped = await this.#attempt(stepsOf(this.best).toSpliced(at, 1))
@@ -92,7 +92,7 @@ class Shortener {
 
   /** Tries to remove two steps at once, for cases where one step undoes the other. */
   async #dropPairs(): Promise<void> {
-    for (let dropped = true; dropped && this.best.lines.length <= MAX_SINGLY; ) {
+    for (let dropped = true; dropped && this.best.lines.length <= MAX_SINGLY;) {
       dropped = false
       for (let one = 0; one < this.best.lines.length - 2 && !dropped; one++)
         for (let other = one + 1; other < this.best.lines.length - 1 && !dropped; other++)

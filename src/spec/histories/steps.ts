@@ -79,8 +79,7 @@ export interface CheckSetup {
 
 /** The outcome of a call to the real code: a value, a refusal, or some other error. */
 export type Answer =
-  | Exclude<Outcome, { throws: string }>
-  | { readonly failed: string; readonly text: string; readonly lacksStub: boolean }
+  Exclude<Outcome, { throws: string }> | { readonly failed: string; readonly text: string; readonly lacksStub: boolean }
 
 export const callStep = (call: Call): CallStep => ({ do: 'call', ...call })
 export const versionOf = ({ from, to }: Pick<CheckSetup, 'from' | 'to'>, side: Side): number =>

@@ -88,7 +88,7 @@ export class LargeValues {
       return bytes
     }
     bytes.fill(SPACE)
-    for (let at = 0; at < size; ) {
+    for (let at = 0; at < size;) {
       const end = at + draws.between(MAX_RUN / 2, MAX_RUN)
       bytes.fill(byteOf(draws.bits()), at, end)
       at = end + 1

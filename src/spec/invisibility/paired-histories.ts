@@ -53,14 +53,7 @@ export type PairedStep = ChainCall | Move | { readonly do: 'elapse'; readonly ms
 
 /** The reason why a step has no response that can be compared. */
 export type Obstacle =
-  | 'refused'
-  | 'unserved'
-  | 'unavailable'
-  | 'outside'
-  | 'waits'
-  | 'conversion'
-  | 'badConversion'
-  | 'start'
+  'refused' | 'unserved' | 'unavailable' | 'outside' | 'waits' | 'conversion' | 'badConversion' | 'start'
 
 export type Response =
   /** `route` identifies the code that handled the call. */
@@ -261,7 +254,7 @@ export async function shortest(
   await attempt(steps.filter((step, at) => at === steps.length - 1 || step.do !== 'call' || isMutator(step)))
   for (let size = steps.length >> 1; size > 1; size >>= 1)
     for (let at = steps.length - 1 - size; at >= 0; at -= size) await attempt(steps.toSpliced(at, size))
-  for (let before = Number.POSITIVE_INFINITY; steps.length < before; ) {
+  for (let before = Number.POSITIVE_INFINITY; steps.length < before;) {
     before = steps.length
     for (let at = steps.length - 2; at >= 0; at--) if (at < steps.length - 1) await attempt(steps.toSpliced(at, 1))
   }

@@ -3,7 +3,7 @@
  * the old and the new. The author provides a model of each type, an invariant between their states, and the *shadow* of each
  * mutator, which is its effect on the other type's state. `upstart check` tests the real code against this specification.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Refusal } from '../../errors.ts'
 import type { Duration } from '../../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../../schedule/duration.ts'
@@ -148,8 +148,7 @@ export interface PairShadow<State, O, N, Args extends readonly unknown[]> {
   readonly witness?: 'none' | ((old: O, next: N, ...args: Args) => readonly Words[])
 }
 type ShadowOf<State, O, N, Args extends readonly unknown[]> =
-  | ((state: State, ...args: Args) => State)
-  | PairShadow<State, O, N, Args>
+  ((state: State, ...args: Args) => State) | PairShadow<State, O, N, Args>
 
 /** The mutators of `Other` that have the same name and arguments as a mutator of `Own`. */
 type Alike<Own, Other> = {
@@ -169,8 +168,7 @@ type SidesOf<O, N, OM, NM> = Member<'old', Shadows<O, O, N, OM, NM>> & Member<'n
 
 /** The part of a specification that relates the two types to each other. */
 export type RelationInit<O, N, OM, NM> =
-  | StatedRelation<O, N, OM, NM>
-  | ([O, N] extends [N, O] ? EqualStates<O, N, OM, NM> : never)
+  StatedRelation<O, N, OM, NM> | ([O, N] extends [N, O] ? EqualStates<O, N, OM, NM> : never)
 
 /** Without a mapping and an invariant, the two states are always equal, so all shadows can be derived from the models. */
 interface EqualStates<O, N, OM, NM> {

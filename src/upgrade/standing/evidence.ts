@@ -25,14 +25,7 @@ export interface HostEvidence {
 export type RunStage = 'none' | 'pending' | 'running' | 'succeeded' | 'failed' | 'stuck' | 'overtaken'
 
 export type FaultCause =
-  | 'aborted'
-  | 'halted'
-  | 'migration'
-  | 'long migration'
-  | 'installation'
-  | 'crashes'
-  | 'requests'
-  | 'smoke test'
+  'aborted' | 'halted' | 'migration' | 'long migration' | 'installation' | 'crashes' | 'requests' | 'smoke test'
 
 /** Why a version is faulty. */
 export interface VersionFault {

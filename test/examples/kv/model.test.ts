@@ -3,7 +3,7 @@
  * versions call any member, while members upgrade, crash, restart and lose their disks, and while messages are lost.
  */
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Register } from '../../../node/library/replicated/register.ts'
 import { Generator } from '../../../src/prng.ts'
 import { explain, type Operation } from '../../harness/linearizability.ts'
@@ -172,7 +172,7 @@ class Run {
 }
 
 const check = (lossRate: number) =>
-  fc.asyncProperty(fc.array(step, { minLength: 2, maxLength: 8 }), fc.nat(), async (steps, seed) => {
+  fc.property(fc.array(step, { minLength: 2, maxLength: 8 }), fc.nat(), async (steps, seed) => {
     const fleet = await Fleet.create()
     try {
       const prng = new Generator(seed)

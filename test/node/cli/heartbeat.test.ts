@@ -10,7 +10,7 @@ describe('the heartbeat of a long command', () => {
     const printed: string[] = []
     const error = (text: string) => void printed.push(text.replace(/after \d+m?s/, 'after TIME'))
     const untilBeat = async () => {
-      for (const { length } = printed; printed.length === length; ) await delay(1)
+      for (const { length } = printed; printed.length === length;) await delay(1)
     }
     await withHeartbeat(
       { out: () => assert.fail('stdout is for results'), error, isPiped: () => true },

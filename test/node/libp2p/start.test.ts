@@ -75,7 +75,7 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
       const asOld = "Object.defineProperty(process.versions, 'node', { value: '24.10.0' })"
       const script = `${asOld}; await import('./${entry}')`
       const { stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: PACKAGE_DIRECTORY })
-      assert.match(String(stderr), /needs Node\.js 24\.11 or newer, but this is 24\.10\.0/)
+      assert.match(String(stderr), /needs Node\.js 26 or newer, but this is 24\.10\.0/)
     })
 
   it('relative paths keep their meaning when the program changes its directory', async () => {

@@ -25,7 +25,7 @@ export async function fuzz(
   const all = await targets()
   const tallies = new Map<string, Tally>()
   for (const { name } of all) tallies.set(name, { inputs: 0, accepted: 0, refused: 0, worstMs: 0, defects: [] })
-  for (let done = 0; done < inputs; ) {
+  for (let done = 0; done < inputs;) {
     const target = random.pick(all)
     if (!random.chance(1 / (target.rarity ?? 1))) continue
     done += 1

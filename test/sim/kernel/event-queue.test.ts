@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EventKind, Kernel } from '../../../sim/kernel/event-queue.ts'
 
 describe('sim/kernel/event-queue', () => {
-  it('events are ordered by time, and then by the order in which they were scheduled', () => {
-    fc.assert(
+  it('events are ordered by time, and then by the order in which they were scheduled', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(50), { maxLength: 3000 }), (times) => {
         const kernel = new Kernel()
         times.forEach((time, index) => {
@@ -34,10 +34,10 @@ describe('sim/kernel/event-queue', () => {
     assert.equal(kernel.pending, 5000 - 1667)
   })
 
-  it('a cancelled event is never dispatched, and all other events stay in order, even days later @long', () => {
+  it('a cancelled event is never dispatched, and all other events stay in order, even days later @long', async () => {
     const near = fc.double({ min: 0, max: 20, noNaN: true })
     const far = fc.double({ min: 0, max: 40 * 3_600_000, noNaN: true })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.oneof(near, far), fc.boolean(), fc.boolean()), { maxLength: 300 }), (plan) => {
         const kernel = new Kernel()
         const expected: [number, number][] = []

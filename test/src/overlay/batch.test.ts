@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { batchOf } from '../../../src/overlay/batch.ts'
 import type { Effect, Persist } from '../../../src/overlay/protocol/events.ts'
 
@@ -10,7 +10,7 @@ function write(disk: Map<string, unknown>, persist: Persist | undefined) {
 }
 
 /** Each key is written, or deleted (null), or left alone. */
-const persists = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.option(fc.nat(9), { freq: 2 })).map(
+const persists = fc.dictionary(fc.constantFrom<string>('a', 'b', 'c'), fc.option(fc.nat(9), { freq: 2 })).map(
   (changes): Effect => ({
     type: 'persist',
     put: Object.entries(changes).filter(([, value]) => value !== null),
@@ -20,7 +20,7 @@ const persists = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.option(fc.nat(
 const wakes = fc.nat().map((at): Effect => ({ type: 'wake', at }))
 
 describe('batches (SPEC D20)', () => {
-  it('the merged write has the same result as the separate writes, and actions keep their order', () => {
+  it('the merged write has the same result as the separate writes, and actions keep their order', async () => {
     const property = fc.property(fc.array(fc.oneof(persists, wakes)), (effects) => {
       const { persist, actions } = batchOf(effects)
       const oneByOne = new Map<string, unknown>([['a', 'old']])
@@ -31,7 +31,7 @@ describe('batches (SPEC D20)', () => {
         effects.filter(({ type }) => type === 'wake')
       )
     })
-    fc.assert(property, { seed: 1 })
+    await fc.assert(property, { seed: 1 })
   })
 
   it('steps that persist nothing need no write', () => {

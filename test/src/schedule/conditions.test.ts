@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { evaluate } from '../../../src/schedule/conditions.ts'
 import {
   after,
@@ -126,8 +126,8 @@ describe('schedules (SPEC S)', () => {
     }
   }
 
-  it('S2: a condition that is evaluated at the times it requests holds exactly when it is due, and keeps holding', () => {
-    fc.assert(
+  it('S2: a condition that is evaluated at the times it requests holds exactly when it is due, and keeps holding', async () => {
+    await fc.assert(
       fc.property(condition, (one) => {
         let progress: Progress = {}
         let at = 0

@@ -5,7 +5,7 @@
  * The model has one state per version. A shadow gives a call's effect on the adjacent version. To carry that effect one version
  * further, the check finds mutators of the adjacent version that have the same effect, and applies their shadows.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isAccepted } from '../../../src/spec/model/accepted-answers.ts'
 import { answerKeyOf, argumentText, keyOf } from '../../../src/spec/model/deep-equality.ts'
 import {
@@ -279,16 +279,18 @@ export async function checkWhole(
         return { ...found, violation: await shortened(tower, steps) }
     }
   }
-  const property = fc.asyncProperty(
-    fc.array(stepOf(tower), { maxLength: options.calls, size: 'max' }),
-    async (steps) => {
-      found.histories += 1
-      const violation = await runTower(tower, steps)
-      if (violation !== undefined) throw new Error(violation.text)
-    }
-  )
-  const details = await fc.check(property, { seed: options.seed, numRuns: options.histories })
-  const [shrunk] = details.counterexample ?? []
+  let shrunk: TowerStep[] | undefined
+  const property = fc.property(fc.array(stepOf(tower), { maxLength: options.calls, size: 'max' }), async (steps) => {
+    found.histories += 1
+    const violation = await runTower(tower, steps)
+    if (violation === undefined) return
+    // Shrinking goes on from each history that fails, so the last one is the smallest.
+    shrunk = steps
+    throw new Error(violation.text)
+  })
+  await fc.assert(property, { seed: options.seed, numRuns: options.histories }).catch((error: unknown) => {
+    if (shrunk === undefined) throw error
+  })
   return { ...found, violation: shrunk === undefined ? undefined : await shortened(tower, shrunk) }
 }
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Statement, StatementBody } from '../../../src/statements/statement.ts'
 import { StatementIndex } from '../../../src/statements/statement-index.ts'
@@ -106,9 +106,9 @@ describe('statements (SPEC T)', () => {
     assert.equal(setOf([roster(2), roster(3), roster(1), roster(5)]).newestRoster('g'), 3)
   })
 
-  it('property: equal sets have equal digests, different ones do not', () => {
+  it('property: equal sets have equal digests, different ones do not', async () => {
     const serials = fc.uniqueArray(fc.integer({ min: 1, max: 50 }), { minLength: 1, maxLength: 20 })
-    fc.assert(
+    await fc.assert(
       fc.property(serials, fc.nat(), (list, at) => {
         const all = list.map((serial) => statement(serial, { what: 'pause', target: UPGRADE }))
         const reversed = setOf([...all].reverse())
@@ -145,9 +145,9 @@ describe('statements that several peers of one process hold (SPEC T8)', () => {
     [set.excluded('g', 'peer00001', 1), set.excludedAnywhere('peer00001')]
   ]
 
-  it('property: a peer with a shared index gets the same results as a peer with its own index', () => {
+  it('property: a peer with a shared index gets the same results as a peer with its own index', async () => {
     const heard = fc.array(fc.record({ peer: fc.nat(2), one: fc.constantFrom(...all) }), { maxLength: 40 })
-    fc.assert(
+    await fc.assert(
       fc.property(heard, (events) => {
         const known = new StatementIndex(hash53)
         const together = [0, 1, 2].map(() => new StatementSet(hash53, known))

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encode, hashedText, signedText } from '../../../src/canonical-json.ts'
 import { Refusal, type RefusalName } from '../../../src/errors.ts'
 import { where } from '../../../src/schedule/dsl.ts'
@@ -265,9 +265,9 @@ describe('trust: entries', () => {
     assert.equal(openTrust(rootBytes).openEntry(good).hash, trust.openEntry(good).hash)
   })
 
-  it('U4: any flipped bit is refused or leaves the same entry', () => {
+  it('U4: any flipped bit is refused or leaves the same entry', async () => {
     const entry = trust.openEntry(good)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(good.length - 1), fc.nat(7), (at, bit) => {
         const bytes = good.slice()
         bytes[at]! ^= 1 << bit
@@ -307,7 +307,7 @@ describe('trust: statements', () => {
 })
 
 describe('canonical encoding', () => {
-  it('U4: the hashed text equals the signed text for every value without fractions or integer keys', () => {
+  it('U4: the hashed text equals the signed text for every value without fractions or integer keys', async () => {
     const text = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.string({ unit: fc.constantFrom('\\', '"', '\n', 'é', '\ud800', '\u2028', 'n') })
@@ -326,7 +326,7 @@ describe('canonical encoding', () => {
       list: fc.array(tie('value'), { maxLength: 4 }),
       record: fc.dictionary(name, tie('value'), { maxKeys: 4, noNullPrototype: true })
     }))
-    fc.assert(
+    await fc.assert(
       fc.property(value, (one) => assert.equal(hashedText(one), signedText(one))),
       { numRuns: 500 }
     )
@@ -346,9 +346,9 @@ describe('canonical encoding', () => {
     trust.openTicket(new TextDecoder().decode(signTicket(ticket, FAR, [admission])))
   })
 
-  it('U4: any JSON value survives a round trip, and its encoding does not depend on the order of keys', () => {
-    fc.assert(
-      fc.property(fc.jsonValue({ noUnicodeString: false }), (value) => {
+  it('U4: any JSON value survives a round trip, and its encoding does not depend on the order of keys', async () => {
+    await fc.assert(
+      fc.property(fc.jsonValue({ stringUnit: 'binary' }), (value) => {
         const plain = JSON.parse(JSON.stringify(value))
         const bytes = encode(plain)
         const back = JSON.parse(new TextDecoder().decode(bytes))

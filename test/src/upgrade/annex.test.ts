@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encode } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { changedFields, MAX_ANNEX_BYTES, NO_FIELDS } from '../../../src/overlay/protocol/annex.ts'
@@ -87,12 +87,12 @@ describe('sealed annexes', () => {
     assert.deepEqual(faults, [fault])
   })
 
-  it('O29: a peer cannot sign an annex for another peer, and a signed record is not accepted as an annex', () => {
+  it('O29: a peer cannot sign an annex for another peer, and a signed record is not accepted as an annex', async () => {
     assert.throws(() => one.sealAnnex({ ...annex, peer: two.peer }), { name: 'Error' })
     assert.throws(() => two.openAnnex(sealed({ ...annex, peer: two.peer })), { name: 'WrongSignature' })
     assert.throws(() => two.openAnnex(sealed(annex, 'upstart-peer record 1\n')), { name: 'WrongSignature' })
     const bytes = one.sealAnnex(annex)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.nat(7), (at, bit) => {
         const flipped = bytes.slice()
         flipped[at]! ^= 1 << bit

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { after, all, defineUpgrade, immediately, rolling, sequence } from '../../../src/index.ts'
 import { pathSchema } from '../../../src/names.ts'
 import { defaultSchedule, durationMs } from '../../../src/schedule/dsl.ts'
@@ -141,9 +141,9 @@ describe('combinators', () => {
 })
 
 describe('paths', () => {
-  it('U2: no path can escape the directory', () => {
+  it('U2: no path can escape the directory', async () => {
     const segment = fc.constantFrom('a', '..', '.', '', 'b.js', '...', '..a', '\\', 'C:', '\0', 'é', '@x', '%2e%2e')
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(segment, { maxLength: 6 }), (segments) => {
         const path = segments.join('/')
         if (!pathSchema.safeParse(path).success) return

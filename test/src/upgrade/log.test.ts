@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { ClassUpgrade, Entry } from '../../../src/upgrade/manifest.ts'
 import { testManifest } from './fleet.ts'
@@ -78,34 +78,30 @@ describe('the upgrade log (SPEC T)', () => {
     assert.equal(log.head.version, 2)
   })
 
-  it('property: entries give the same upgrade log in any order of arrival', () => {
-    fc.assert(
-      fc.property(
-        fc.array(fc.nat(), { minLength: 1, maxLength: 12 }),
-        fc.infiniteStream(fc.nat()),
-        (parents, order) => {
-          const entries: Entry[] = []
-          for (const at of parents) entries.push(entry(entries.length === 0 ? null : entries[at % entries.length]!))
-          // The upgrade log keeps at most four branches per parent, and rejects any more.
-          const branches = (one: Entry) => entries.filter((other) => other.parent === one.parent).length
-          fc.pre(entries.every((one) => branches(one) <= 4))
-          const waiting = [...entries]
-          const log = new UpgradeLog(FLEET)
-          while (waiting.length > 0) {
-            const [one] = waiting.splice(order.next().value % waiting.length, 1)
-            if (log.add(one!) === 'orphan') waiting.push(one!)
-          }
-          const straight = logOf(entries)
-          assert.deepEqual(log.head, straight.head)
-          assert.deepEqual(log.tips(), straight.tips())
-          assert.deepEqual(new Set(log.fork.map((one) => one.hash)), new Set(straight.fork.map((one) => one.hash)))
+  it('property: entries give the same upgrade log in any order of arrival', async () => {
+    await fc.assert(
+      fc.property(fc.array(fc.nat(), { minLength: 1, maxLength: 12 }), fc.iterator(fc.nat()), (parents, order) => {
+        const entries: Entry[] = []
+        for (const at of parents) entries.push(entry(entries.length === 0 ? null : entries[at % entries.length]!))
+        // The upgrade log keeps at most four branches per parent, and rejects any more.
+        const branches = (one: Entry) => entries.filter((other) => other.parent === one.parent).length
+        fc.pre(entries.every((one) => branches(one) <= 4))
+        const waiting = [...entries]
+        const log = new UpgradeLog(FLEET)
+        while (waiting.length > 0) {
+          const [one] = waiting.splice(order.next().value! % waiting.length, 1)
+          if (log.add(one!) === 'orphan') waiting.push(one!)
         }
-      )
+        const straight = logOf(entries)
+        assert.deepEqual(log.head, straight.head)
+        assert.deepEqual(log.tips(), straight.tips())
+        assert.deepEqual(new Set(log.fork.map((one) => one.hash)), new Set(straight.fork.map((one) => one.hash)))
+      })
     )
   })
 
-  it('property: sending a peer its missing entries, parents first, makes both upgrade logs equal', () => {
-    fc.assert(
+  it('property: sending a peer its missing entries, parents first, makes both upgrade logs equal', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 10 }), fc.nat(), fc.nat(), (length, share, branch) => {
         const entries = chain(length)
         const all = [...entries, entry(entries[branch % length]!)]

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { bundleSchema, MAX_BUNDLE_BYTES, MAX_PIECES, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import {
@@ -35,8 +35,8 @@ describe('piece tables', () => {
     }
   })
 
-  it('U3: the piece length is the smallest power of two that gives at most 512 pieces', () => {
-    fc.assert(
+  it('U3: the piece length is the smallest power of two that gives at most 512 pieces', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: MAX_BUNDLE_BYTES }), (length) => {
         const pieceLength = pieceLengthFor(length)
         assert.equal(Math.log2(pieceLength) % 1, 0)
@@ -49,9 +49,9 @@ describe('piece tables', () => {
     for (const length of [0, MAX_BUNDLE_BYTES + 1]) assert.throws(() => pieceLengthFor(length), { name: 'Oversize' })
   })
 
-  it('U3: the table does not depend on the chunk sizes, and its ranges cover the bundle exactly', () => {
+  it('U3: the table does not depend on the chunk sizes, and its ranges cover the bundle exactly', async () => {
     const length = fc.constantFrom(1, MIN_PIECE_BYTES - 1, MIN_PIECE_BYTES, MIN_PIECE_BYTES + 1, 3 * MIN_PIECE_BYTES)
-    fc.assert(
+    await fc.assert(
       fc.property(length, fc.integer({ min: 1000, max: 700_000 }), (size, chunk) => {
         const bundle = new Uint8Array(size).map((_, at) => (at * 31) % 251)
         const { lengths, pieceLength: most } = pieceTable(bundle)

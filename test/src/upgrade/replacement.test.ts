@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { ClassUpgrade, Entry, Manifest } from '../../../src/upgrade/manifest.ts'
 import { testManifest } from './fleet.ts'
@@ -157,9 +157,9 @@ describe('resolving a fork (SPEC R3)', () => {
     })
   })
 
-  it('any order of arrival gives the same chain', () => {
+  it('any order of arrival gives the same chain', async () => {
     const entries = [first, left, right, end, entry(end)]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.shuffledSubarray(entries, { minLength: 5 }), (order) => {
         const log = new UpgradeLog(FLEET)
         let waiting = order

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encode } from '../../../src/canonical-json.ts'
 import { Refusal, type RefusalName } from '../../../src/errors.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
@@ -235,8 +235,8 @@ describe('trust: random rotations', () => {
     threshold
   })
 
-  it('T13: a new root is accepted if and only if it meets both thresholds and has no other signers', () => {
-    fc.assert(
+  it('T13: a new root is accepted if and only if it meets both thresholds and has no other signers', async () => {
+    await fc.assert(
       fc.property(group, group, fc.uniqueArray(fc.nat(pool.length - 1)), (before, after, signed) => {
         const others = { targets: held(a), operator: held(b) }
         const first = signRoot(
@@ -259,11 +259,11 @@ describe('trust: random rotations', () => {
     )
   })
 
-  it('T14: after any rotations, a statement is valid if and only if the latest operators signed it or a root lists it', () => {
+  it('T14: after any rotations, a statement is valid if and only if the latest operators signed it or a root lists it', async () => {
     type Step = { operators: { members: number[]; threshold: number }; vouches: boolean }
     const step: fc.Arbitrary<Step> = fc.record({ operators: group, vouches: fc.boolean() })
     const signers = fc.uniqueArray(fc.nat(pool.length - 1), { minLength: 1, maxLength: 3 })
-    fc.assert(
+    await fc.assert(
       fc.property(group, fc.array(step, { maxLength: 4 }), signers, (first, steps, signed) => {
         const start = { root: held(holder), targets: held(a), operator: rootOf(first) }
         let now = openTrust(signRoot({ roles: start, expiresMs: FAR }, [holder]))
@@ -308,10 +308,10 @@ describe('trust: random rotations', () => {
     )
   })
 
-  it('T13: a root with a flipped bit is either rejected or parsed as the same root', () => {
+  it('T13: a root with a flipped bit is either rejected or parsed as the same root', async () => {
     const bytes = next(trust.root, [holder])
     const { hash } = parseRoot(bytes)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.nat(7), (at, bit) => {
         const flipped = bytes.slice()
         flipped[at]! ^= 1 << bit

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import ColorSet from '../../fixtures/sets/color-set.ts'
 import FutureColorSet from '../../fixtures/sets/future-color-set.ts'
 import IntSet from '../../fixtures/sets/int-set.ts'
@@ -98,7 +98,7 @@ describe('chain: interceptors', () => {
   ] as const) {
     it(`V3 V7 ${name}: concurrent calls at both versions take effect one at a time, in order`, async () => {
       await fc.assert(
-        fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
+        fc.property(fc.array(step, { maxLength: 12 }), async (steps) => {
           const { call } = await world(links())
           const args = ({ method, x, color }: Step) => (method === 'insertColor' ? [x, color] : [x])
           await Promise.all(steps.map((one) => call(one.version, one.method, ...args(one))))

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type Hold, ObjectLock } from '../../../src/versions/object-lock.ts'
 import { gate, link, settle, world } from './chain-fixture.ts'
 
 describe('the object lock', () => {
   it('V3 a mutator always runs alone, and conflicting waiters are admitted in order of arrival', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.record({ hold: fc.constantFrom<Hold>('shared', 'exclusive'), turns: fc.nat(3) }), {
           maxLength: 30
         }),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { ServedRange } from '../../../src/errors.ts'
 import type { ClassUpgrade, Entry, Interface, MethodDeclaration, Simulation } from '../../../src/upgrade/manifest.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
@@ -91,7 +91,7 @@ describe('placement of simulation objects (SPEC G2)', () => {
     assert.equal(place(versions, { version: 2, method: 'm' }, [3, 3], anywhere).where, 'nowhere')
   })
 
-  it('G2: a call runs on the callee if and only if the version is served, and otherwise on an unbroken run of links or nowhere', () => {
+  it('G2: a call runs on the callee if and only if the version is served, and otherwise on an unbroken run of links or nowhere', async () => {
     const step = fc.constantFrom<Step>('none', 'stateless', 'stateful', 'subtype')
     const future = fc.constantFrom<Step>('none', 'stateless', 'stateful')
     const steps = fc.array(fc.record({ gap: fc.integer({ min: 1, max: 3 }), future, past: step }), {
@@ -99,7 +99,7 @@ describe('placement of simulation objects (SPEC G2)', () => {
       maxLength: 6
     })
     const picks = fc.tuple(fc.nat(5), fc.nat(5), fc.nat(5), fc.nat(20))
-    fc.assert(
+    await fc.assert(
       fc.property(steps, picks, (made, [a, b, c, retired]) => {
         const numbers = made.map((_, index) => made.slice(0, index + 1).reduce((sum, { gap }) => sum + gap, 0))
         const versions = lineage(made.map((one, index) => ({ ...one, version: numbers[index]! })))

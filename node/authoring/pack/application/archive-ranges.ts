@@ -26,7 +26,7 @@ const asBuffer = ({ buffer, byteOffset, length }: Uint8Array): Buffer => Buffer.
 
 /** Splits an archive that `pack` has written. Any split gives a correct result, so the headers need not be understood fully. */
 function* splitRecords(archive: Buffer): Iterable<TarRecord> {
-  for (let offset = 0; offset < archive.length; ) {
+  for (let offset = 0; offset < archive.length;) {
     const field = (at: number, length: number): string => archive.toString('latin1', offset + at, offset + at + length)
     const size = Math.max(0, Number.parseInt(field(SIZE_AT, SIZE_BYTES), 8) || 0)
     const end = Math.min(archive.length, offset + BLOCK + Math.ceil(size / BLOCK) * BLOCK)

@@ -33,6 +33,7 @@ type Own = 'copied' | 'linked'
 
 const APPLICATION_ENTRY = `../node/platform/applications/sandbox/compiled-entry${EXTENSION}`
 
+/** A bundle also runs on the peers of upstart-peer 0.11.0, which may have Node.js 24. */
 const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
 const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' }
 

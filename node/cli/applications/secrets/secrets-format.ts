@@ -94,7 +94,7 @@ class DotenvText {
 export function parseDotenv(text: string): [name: string, value: string][] | Doubt {
   const dotenv = new DotenvText(text)
   const variables: [string, string][] = []
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const skipped = matchAt(SKIPPED, text, at)
     if (skipped !== null) {
       at += skipped[0].length

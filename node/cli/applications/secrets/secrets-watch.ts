@@ -90,7 +90,7 @@ export class HostWatch {
   async #sample(first: Reading): Promise<Requests> {
     const { now, pause } = this.#init
     let sample = NO_REQUESTS
-    for (const end = now() + SILENCE_MS; now() < end && countReal(sample) < ENOUGH_REQUESTS; ) {
+    for (const end = now() + SILENCE_MS; now() < end && countReal(sample) < ENOUGH_REQUESTS;) {
       await pause('counting its failures before the change')
       sample = countSince(first, (await this.#init.read()) ?? first) ?? sample
     }

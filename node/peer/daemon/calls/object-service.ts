@@ -404,7 +404,7 @@ export class ObjectService {
   async #callQueued(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
     const object = this.#object
     const gate = this.#gate
-    for (let left = call.timeoutMs; ; ) {
+    for (let left = call.timeoutMs; ;) {
       const isLate = !gate.isOpen
       if (isLate && isContinued(call)) return await this.#continue(call)
       // Queueing a call from the object's own code would deadlock, because the drain and the commit both wait for that code.

@@ -165,7 +165,7 @@ export class EarlyCopy {
   async #followStore(): Promise<number> {
     let { left } = await this.#follow()
     let msForOne = 0
-    for (let before = Number.POSITIVE_INFINITY; left > FEW && left < before; ) {
+    for (let before = Number.POSITIVE_INFINITY; left > FEW && left < before;) {
       const begun = performance.now()
       before = left
       let done = 0
@@ -181,7 +181,7 @@ export class EarlyCopy {
 
   /** Like `#followStore`, but for files. Each round also syncs the converted data to disk. */
   async #followFiles(): Promise<number> {
-    for (let beforeMs = Number.POSITIVE_INFINITY; ; ) {
+    for (let beforeMs = Number.POSITIVE_INFINITY; ;) {
       const tookMs = await timed(() => this.#copy.copyFiles())
       if (tookMs <= SHORT_MS) return 0
       if (tookMs > SHRINKING * beforeMs) return tookMs

@@ -38,7 +38,7 @@ export class ReturningService implements Service {
   async start(place: Place | undefined): Promise<void> {
     this.#step = place === undefined || 'path' in place ? 'over' : 'starting'
     this.#place = place
-    for (const end = performance.now() + START_MS; this.step === 'starting'; ) {
+    for (const end = performance.now() + START_MS; this.step === 'starting';) {
       if (await isPortTaken((place as { port: number }).port)) this.#step = 'back'
       else if (performance.now() > end) this.#step = 'over'
       else await delay(POLL_MS, undefined, { ref: false })

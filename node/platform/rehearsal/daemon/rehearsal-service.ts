@@ -137,7 +137,7 @@ export class RehearsalService {
   /** Repeats a step until it succeeds. Giving up would let the peer upgrade without knowing whether it has to rehearse. */
   async #respond({ object, number }: Requested, signal: AbortSignal, step: () => Promise<Response>): Promise<void> {
     const { post, logs } = this.#init
-    for (let lastReason = ''; !signal.aborted; ) {
+    for (let lastReason = ''; !signal.aborted;) {
       try {
         const response = await step()
         if (!signal.aborted) post({ type: 'rehearsal', object, number, ...response })

@@ -209,7 +209,7 @@ export class FutureSimulationObjects {
     const { host, state } = this.#owner
     const { schema } = host.log
     if (host.log.at(current.version)?.hash !== current.entry || host.context.sandboxFault !== undefined) return
-    for (let below = current.version; ; ) {
+    for (let below = current.version; ;) {
       const one = schema.next(state.object, below)
       if (one === undefined || one.upgrade.future === null) return
       if (state.withheld.includes(one.version) || this.#unsimulable.has(one.version)) return

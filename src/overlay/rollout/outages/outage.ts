@@ -287,7 +287,7 @@ export class Outage {
   /** Takes every step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
     let next = NEVER
-    for (let memory: StageMemory | undefined; this.#memory !== undefined && memory !== this.#memory; ) {
+    for (let memory: StageMemory | undefined; this.#memory !== undefined && memory !== this.#memory;) {
       memory = this.#memory
       next = this.#advanceStage(this.record!, memory, now)
     }

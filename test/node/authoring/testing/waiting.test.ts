@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { setImmediate as turn } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { createTestGroup } from '../../../../node/authoring/testing/index.ts'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import { mutator, observer, Replicated } from '../../../../node/library/replicated/index.ts'
@@ -96,7 +96,7 @@ describe('waiting in a test group (V20)', () => {
       tag: fc.constantFrom('', 'red')
     })
     const step = fc.record({ writer: version, reader: version, name, fields, prefixLength: fc.nat(8) })
-    const property = fc.asyncProperty(version, fc.array(step, { minLength: 30 }), async (current, steps) => {
+    const property = fc.property(version, fc.array(step, { minLength: 30 }), async (current, steps) => {
       await using box = await boxAt(current.version)
       for (const { writer, reader, name, fields, prefixLength } of steps) {
         const prefix = `${reader.prefix}ab`.slice(0, prefixLength)

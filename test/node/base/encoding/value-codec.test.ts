@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encodeArguments } from '../../../../node/base/encoding/call.ts'
 import { decodeForeign } from '../../../../node/base/encoding/cbor.ts'
 import { encodeValue } from '../../../../node/base/encoding/value-codec.ts'
@@ -77,9 +77,9 @@ describe('values in the store', () => {
     }
   })
 
-  it('H16: a value that is not found comes back equal, and both stores treat every value alike', () => {
+  it('H16: a value that is not found comes back equal, and both stores treat every value alike', async () => {
     const [real, inMemory] = stores('values')
-    fc.assert(
+    await fc.assert(
       fc.property(anyValue, (value) => {
         const outcome = readBack(real, value)
         assertSameValue(readBack(inMemory, value), outcome)
@@ -91,11 +91,11 @@ describe('values in the store', () => {
     )
   })
 
-  it('H3: both stores find the same keys in the same order', () => {
+  it('H3: both stores find the same keys in the same order', async () => {
     const unit = fc.constantFrom('a', '\0', '\ufeff', '\ufffd', '\uffff', '😀', '😁', '\ud83d')
     const key = fc.string({ unit, maxLength: 3 })
     let runs = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(key, { maxLength: 12 }), key, key, key, (keys, prefix, after, other) => {
         const [real, inMemory] = stores(`keys-${runs++}`).map((store) => {
           for (const one of keys) if (one !== '' && one.isWellFormed()) store.put(one, one)

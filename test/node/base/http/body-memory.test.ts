@@ -31,7 +31,7 @@ const many = (run: (id: string) => unknown): Promise<unknown[]> =>
 
 /** Waits until `count` stops changing. */
 async function settled(count: () => number): Promise<number> {
-  for (let last = -1; last !== count(); ) {
+  for (let last = -1; last !== count();) {
     last = count()
     await new Promise((resolve) => setTimeout(resolve, 30))
   }

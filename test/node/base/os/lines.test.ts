@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { PassThrough, Readable } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { eachLine, MAX_LINE_LENGTH, readLines } from '../../../../node/base/os/lines.ts'
 
 async function collect(lines: AsyncIterable<string>): Promise<string[]> {
@@ -13,7 +13,7 @@ async function collect(lines: AsyncIterable<string>): Promise<string[]> {
 describe('reading the lines of a stream', () => {
   it('splits only at line feeds and keeps every character whole, wherever the chunks end', async () => {
     const unit = fc.constantFrom('a', 'é', '😀', '\r', '\u2028', '\u2029', '\n', 'x'.repeat(MAX_LINE_LENGTH - 1))
-    const property = fc.asyncProperty(fc.string({ unit }), fc.array(fc.nat()), async (start, places) => {
+    const property = fc.property(fc.string({ unit }), fc.array(fc.nat()), async (start, places) => {
       const text = `${start}last`
       const bytes = Buffer.from(text)
       const cuts = [0, ...places.map((one) => one % bytes.length).sort((a, b) => a - b)]

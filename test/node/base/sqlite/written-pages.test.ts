@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as delay } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { TICK_MS } from '../../../../node/base/files/copied-files.ts'
 import { fileCalls } from '../../../../node/base/files/file-calls.ts'
 import { DatabasePages } from '../../../../node/base/sqlite/database-pages.ts'
@@ -103,7 +103,7 @@ describe('L55: the pages that a migration writes', () => {
       { arbitrary: fc.constantFrom<Step>('write', 'look', 'close'), weight: 4 },
       fc.constantFrom(...STEPS)
     )
-    const property = fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => void (await migrate(steps)))
+    const property = fc.property(fc.array(step, { maxLength: 12 }), async (steps) => void (await migrate(steps)))
     await fc.assert(property, { numRuns: 60, seed: 1 })
   }).timeout(60_000)
 })

@@ -1,7 +1,7 @@
 /** The timers of a fleet in virtual time. The timers and their gate are real. The hosts, the permit and the gossip are models. */
 import assert from 'node:assert/strict'
 import { setImmediate as yieldToTimers } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { runTimer, type TimedTurn, type TimerHost } from '../../../../node/cli/on-host/patch-timer.ts'
 import { findFleetObstacle, findServiceObstacle } from '../../../../node/peer/status/health/patch-gate.ts'
 import type { PeerStatus, Status } from '../../../../node/peer/status/report/status.ts'
@@ -359,7 +359,7 @@ describe('the timers of host patch', () => {
           plans.filter(({ result }) => ['patched', 'failed', 'lost'].includes(result!)).length
         )
     }
-    await fc.assert(fc.asyncProperty(fc.array(plan, { minLength: 2, maxLength: 5 }), holds), { seed: 1, numRuns: 40 })
+    await fc.assert(fc.property(fc.array(plan, { minLength: 2, maxLength: 5 }), holds), { seed: 1, numRuns: 40 })
   })
 
   it('the time of --every is read in UTC, in the usual spellings', () => {

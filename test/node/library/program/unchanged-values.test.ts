@@ -1,6 +1,6 @@
 /** SPEC Y33: whatever an adapter does not change in a body comes out as it went in. */
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { HttpSimulation, withForm, withJson } from '../../../../node/library/program/http.ts'
 import type { SimulationContext } from '../../../../src/index.ts'
 
@@ -170,7 +170,7 @@ describe('Y33: JSON that passes through an adapter', () => {
 
   it('is the same text, apart from the one field that the adapter changes', async () => {
     const choices = fc.array(fc.nat(), { minLength: 1, maxLength: 4 })
-    const property = fc.asyncProperty(tree, choices, fc.boolean(), async (random, chosen, isCopied) => {
+    const property = fc.property(tree, choices, fc.boolean(), async (random, chosen, isCopied) => {
       const value = structuredClone(random)
       const path = plant(value, chosen, '"the old value"')
       const text = write(value)

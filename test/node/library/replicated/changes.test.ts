@@ -197,7 +197,7 @@ describe('the change feed of a replicated group', () => {
         let { after } = await a.changes!(undefined)
         const seen = new Set<string>()
         for (let at = 0; at < 100; at++) await write(a, `k${at}`, 'x'.repeat(100_000))
-        for (let hasMore = true; hasMore; ) {
+        for (let hasMore = true; hasMore;) {
           const news = await a.changes!(after)
           assert.ok(news.changed.length * 100_000 < 8 * 1024 * 1024, `${news.changed.length} values`)
           for (const [key] of news.changed) seen.add(key)

@@ -61,9 +61,7 @@ export class MemoryCells implements MemberCells<StoredEntry> {
 
 /** A deliberate bug, used to verify that the tests detect it. */
 export type Defect =
-  | 'a member votes before it filled itself'
-  | 'a read asks one member'
-  | 'changes are asked of one member'
+  'a member votes before it filled itself' | 'a read asks one member' | 'changes are asked of one member'
 
 interface Event {
   at: number
@@ -263,7 +261,7 @@ export class Node {
       () => this.roster,
       () => this.#world.now
     )
-    for (let retryMs = 100; life === this.#life; ) {
+    for (let retryMs = 100; life === this.#life;) {
       try {
         const isNew = !member.votes
         await member.join()

@@ -5,7 +5,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pipe } from 'it-pipe'
 import { type Header, pack as tarPack } from 'tar-stream'
 import { PARTIAL } from '../../../../node/base/files/whole-file.ts'
@@ -80,7 +80,7 @@ describe('bundle archives', () => {
       { selector: ([name]) => name, minLength: 1, maxLength: 8 }
     )
     await fc.assert(
-      fc.asyncProperty(files, async (list) => {
+      fc.property(files, async (list) => {
         const archive = await createArchive(new Map(list))
         assert.deepEqual(await createArchive(new Map(list.toReversed())), archive)
         await unpackBundle(archive, target, pieceTable(archive))

@@ -19,7 +19,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pack as tarPack } from 'tar-stream'
 import { type Bundles, type BundlesInit, openBundles } from '../../../../node/peer/bundles/bundles.ts'
 import type { BundleTable } from '../../../../src/upgrade/manifest.ts'
@@ -121,10 +121,9 @@ describe('the bundle store', () => {
       }
       rmSync(directory, { recursive: true })
     }
-    await fc.assert(
-      fc.asyncProperty(fc.array(fc.array(index, { maxLength: 4 }), { minLength: 1, maxLength: 4 }), check),
-      { numRuns: 10 }
-    )
+    await fc.assert(fc.property(fc.array(fc.array(index, { maxLength: 4 }), { minLength: 1, maxLength: 4 }), check), {
+      numRuns: 10
+    })
   })
 
   it('D8: a piece that was corrupted on disk is dropped instead of served', async () => {

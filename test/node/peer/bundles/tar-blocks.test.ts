@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pack } from 'tar-stream'
 import { streamTar } from '../../../../node/peer/bundles/archive.ts'
 import type { TarHeader } from '../../../../node/peer/bundles/tar-blocks.ts'
@@ -41,6 +41,6 @@ describe('the blocks of a tar archive', () => {
       path.map((name): TarHeader => ({ name, type: 'directory', mode: 0o755, size: 0 })),
       fc.tuple(path, path).map(([name, linkname]): TarHeader => ({ ...file(name), type: 'symlink', linkname }))
     )
-    await fc.assert(fc.asyncProperty(fc.array(header), assertAsReleased))
+    await fc.assert(fc.property(fc.array(header), assertAsReleased))
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type Call, MAX_PAYLOAD_BYTES, type ReceivedCall } from '../../../../node/base/encoding/call.ts'
 import { encode } from '../../../../node/base/encoding/cbor.ts'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
@@ -418,7 +418,7 @@ describe('calls: frames', () => {
       assert.deepEqual(read(bytesOf({ ...known, later: [1] })), known)
   })
 
-  it('N8: every call is read as it was written, and other bytes are refused', () => {
+  it('N8: every call is read as it was written, and other bytes are refused', async () => {
     const name = fc
       .stringMatching(/^[A-Za-z][A-Za-z0-9_]{0,20}$/)
       .filter((one) => one !== 'constructor' && one !== 'then')
@@ -442,7 +442,7 @@ describe('calls: frames', () => {
     }
     const id = fc.integer({ min: 1 })
     const timeoutMs = fc.integer({ min: 0, max: 86_400_000 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.record(fields, { noNullPrototype: true }), id, timeoutMs, (one, id, timeoutMs) => {
         const bytes = Buffer.concat(writeCall({ ...one, timeoutMs }, id))
         const { args, ...read } = readFromCaller(bytes.subarray(4)) as CallFrame
@@ -453,7 +453,7 @@ describe('calls: frames', () => {
         assert.deepEqual((readFromCallee(answer.subarray(4)) as ReplyFrame).value.value, sent.value)
       })
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
         for (const read of [readFromCaller, readFromCallee]) assert.throws(() => read(bytes), { name: 'Malformed' })
       })

@@ -8,7 +8,7 @@ import { Socket } from 'node:net'
 import { duplexPair } from 'node:stream'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { z } from 'zod'
 import type { Call } from '../../../../node/base/encoding/call.ts'
 import { decode, encode, encodeToScratch } from '../../../../node/base/encoding/cbor.ts'
@@ -157,9 +157,9 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.ok(writes >= 200 && writes <= 210, `${writes} writes for 100 calls`)
   })
 
-  it('calls in flight are found by id, for any ids and any order of completion', () => {
+  it('calls in flight are found by id, for any ids and any order of completion', async () => {
     const number = fc.oneof(fc.nat(300), fc.integer({ min: 2 ** 40, max: 2 ** 40 + 5_000 }))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(number, { maxLength: 400 }), (ids) => {
         const found = new InFlight<{ id: number }>()
         const expected = new Map<number, { id: number }>()
@@ -291,7 +291,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.ok(one <= 8 && (five - one) / 4 <= 3, `${one} promises with one, ${five} with five`)
   })
 
-  it('N21: the frame parser accepts no call that the reference schema rejects', () => {
+  it('N21: the frame parser accepts no call that the reference schema rejects', async () => {
     const odd = fc.oneof(
       fc.constantFrom(
         null,
@@ -332,7 +332,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     })
     let taken = 0
     const places = [1, 'Echo', 1, 'echo', 'one', 0, 3, '0123456789abcdef', 'A', 'B', 2, '00000000000001.0000001']
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(places.length - 1), odd), { maxLength: 2 }), (changes) => {
         const changed = changes.reduce<unknown[]>((before, [place, value]) => before.with(place, value), places)
         let frame: CallFrame

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { brotliCompressSync, gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { CallCounter } from '../../../../node/peer/calls/call-counter.ts'
 import { RequestWatch } from '../../../../node/peer/calls/request-watch.ts'
 import { RouteWords, showRoute } from '../../../../node/peer/daemon/calls/route-words.ts'
@@ -64,7 +64,7 @@ function countPost(
 }
 
 describe('the requests of an application', () => {
-  it('Y25: a GraphQL request has failed if it returns only errors, unless they refuse it on purpose', () => {
+  it('Y25: a GraphQL request has failed if it returns only errors, unless they refuse it on purpose', async () => {
     const query = { query: '{ products { name } }' }
     const thrown = { message: 'no', locations: [{ line: 1, column: 3 }], path: ['products'] }
     const withCode = (code: string) => ({ data: null, errors: [{ ...thrown, extensions: { code } }] })
@@ -88,7 +88,7 @@ describe('the requests of an application', () => {
       const hasFailed = graphql.includes(sent) && faults.some((one) => one === received) && failing === 500
       assert.deepEqual(countPost(sent, received, failing, encoding, cut), [hasFailed, hasFailed])
     })
-    fc.assert(property, { seed: 1, numRuns: 300 })
+    await fc.assert(property, { seed: 1, numRuns: 300 })
   })
 
   it('Y25: a GET that is redirected to its own URL without a new cookie has failed', () => {

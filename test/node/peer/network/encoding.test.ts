@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { Encoder } from 'cbor-x'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   check,
   decode,
@@ -47,8 +47,8 @@ function plain(one: unknown): unknown {
 }
 
 describe('network: encodings', () => {
-  it('N3: every plain value is decoded as it was encoded', () => {
-    fc.assert(
+  it('N3: every plain value is decoded as it was encoded', async () => {
+    await fc.assert(
       fc.property(value, (one) => {
         assert.deepEqual(plain(decode(encode(one))), plain(one))
       }),
@@ -56,8 +56,8 @@ describe('network: encodings', () => {
     )
   })
 
-  it('N3: any bytes either decode or are refused as Malformed, and nothing else happens', () => {
-    fc.assert(
+  it('N3: any bytes either decode or are refused as Malformed, and nothing else happens', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         try {
           decode(bytes)
@@ -112,7 +112,7 @@ describe('network: encodings', () => {
     })
   })
 
-  it('N21: the fast codec for flat values agrees with the general codec, or defers to it', () => {
+  it('N21: the fast codec for flat values agrees with the general codec, or defers to it', async () => {
     const general = new Encoder({ useRecords: false, tagUint8Array: false, variableMapSize: true })
     const odd = fc.string({
       unit: fc.constantFrom('a', 'é', '…', '\ufeff', '\ufffd', '\ud83d', '\ude00'),
@@ -123,7 +123,7 @@ describe('network: encodings', () => {
     const bytes = fc.oneof(fc.uint8Array(), fc.uint8Array({ maxLength: 1100, size: 'max' }))
     const field = fc.oneof(text, number, bytes, fc.boolean(), fc.constantFrom<unknown>(null, undefined, -0, []))
     let flat = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(field, fc.array(field, { maxLength: 18 })), fc.uint8Array(), (one, rest) => {
         const encoded = Buffer.from(general.encode(one))
         const own = encodeFlat(one)
@@ -138,7 +138,7 @@ describe('network: encodings', () => {
       { numRuns: 1_000 }
     )
     assert.ok(flat > 300, 'most small values are written and read without the general codec')
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 0x40, max: 0x84 }), fc.uint8Array({ maxLength: 12 }), (first, rest) => {
         const received = Buffer.from([first, ...rest])
         const read = decodeFlat(received)
@@ -156,9 +156,9 @@ describe('network: encodings', () => {
     assert.deepEqual(decodeFlat(encodeFlat(names)!), names)
   })
 
-  it('frames are read as they were written, however the stream is cut', () => {
+  it('frames are read as they were written, however the stream is cut', async () => {
     const payloads = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 20 })
-    fc.assert(
+    await fc.assert(
       fc.property(
         payloads,
         fc.array(fc.integer({ min: 1, max: 64 }), { minLength: 1, maxLength: 50 }),

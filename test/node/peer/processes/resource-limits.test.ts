@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { familyOf } from '../../../../node/base/os/processes.ts'
 import {
   CpuAllowance,
@@ -23,9 +23,9 @@ describe('host, resource limits', () => {
     assert.equal(allowance.spend(0, 2000), 2000)
   })
 
-  it('a process that is suspended as instructed uses no more than its share plus its savings', () => {
+  it('a process that is suspended as instructed uses no more than its share plus its savings', async () => {
     const bursts = fc.array(fc.double({ min: 0, max: 400, noNaN: true }), { minLength: 1, maxLength: 200 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.double({ min: 0.1, max: 4, noNaN: true }), bursts, (part, used) => {
         const allowance = new CpuAllowance(part)
         let usedMs = 0

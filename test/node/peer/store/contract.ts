@@ -1,6 +1,6 @@
 /** The contract of the store (SPEC D1 to D3). Random sequences of commits, crashes and reopenings are checked against a model. */
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Store } from '../../../../node/peer/store/store.ts'
 import type { Persist } from '../../../../src/overlay/protocol/events.ts'
 
@@ -76,7 +76,7 @@ export const storeContract = (form: string, fixture: () => StoreFixture): void =
       disk.end()
     })
 
-    it('D1: any history of commits, reopenings and crashes keeps exactly what was committed', () => {
+    it('D1: any history of commits, reopenings and crashes keeps exactly what was committed', async () => {
       const check = (acts: { act: string; change?: Persist }[]) => {
         const disk = fixture()
         try {
@@ -98,7 +98,7 @@ export const storeContract = (form: string, fixture: () => StoreFixture): void =
           disk.end()
         }
       }
-      fc.assert(fc.property(fc.array(act, { maxLength: 25 }), check), { numRuns: 60 })
+      await fc.assert(fc.property(fc.array(act, { maxLength: 25 }), check), { numRuns: 60 })
     })
 
     it('D1: a commit with a value that cannot be stored changes nothing and harms nothing', () => {

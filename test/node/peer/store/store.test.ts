@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { DatabaseSync } from 'node:sqlite'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { openStore, type Store } from '../../../../node/peer/store/store.ts'
 import { type StoreFixture, storeContract } from './contract.ts'
 
@@ -155,7 +155,7 @@ describe('the store on disk', () => {
     assert.deepEqual((await Promise.all([outcome(), outcome()])).sort(), ['Locked', 'owner'])
   })
 
-  it('D4: any flipped byte is detected on opening, or is harmless', () => {
+  it('D4: any flipped byte is detected on opening, or is harmless', async () => {
     sealedWith(Array.from({ length: 40 }, (_, n) => [`record/${n}`, { n, bytes: new Uint8Array(300).fill(n) }]))
     const store = openStore(directory)
     const whole = store.read()
@@ -181,7 +181,7 @@ describe('the store on disk', () => {
     }
     // Flipping this bit makes SQLite treat the file as read-only.
     const readOnly: [number, number] = [18, 1]
-    fc.assert(fc.property(fc.nat(sound.length - 1), fc.nat(7), check), { numRuns: 200, examples: [readOnly] })
+    await fc.assert(fc.property(fc.nat(sound.length - 1), fc.nat(7), check), { numRuns: 200, examples: [readOnly] })
     assert.ok(found > 50, `only ${found} of 200 flips were found`)
   })
 

@@ -167,7 +167,7 @@ export async function offer(called: CallRequest, perSecond: number, seconds: num
     }
   }
   const beganMs = performance.now()
-  for (let begun = 0; begun < perSecond * seconds; ) {
+  for (let begun = 0; begun < perSecond * seconds;) {
     const passedMs = performance.now() - beganMs
     for (; begun < Math.min(perSecond * seconds, (passedMs * perSecond) / 1000); begun++)
       calls.push(one(Math.floor(begun / perSecond)))

@@ -416,7 +416,7 @@ const arriving: Topic = async (pace) => {
         isFailed = true
       })
       const busy: number[] = []
-      for (const end = performance.now() + ARRIVES_MS; !isFailed; ) {
+      for (const end = performance.now() + ARRIVES_MS; !isFailed;) {
         const { p99Us } = await called()
         if (existsSync(unpacked)) break
         if (performance.now() > end) throw new Error(`the bundle did not arrive within ${ARRIVES_MS / 1000} s`)

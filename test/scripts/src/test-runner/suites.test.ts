@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { globSync, mkdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { batchesOf } from '../../../../scripts/src/test-runner/batches.ts'
 import { RECORDS } from '../../../../scripts/src/test-runner/durations.ts'
 import { phasesOf } from '../../../../scripts/src/test-runner/phases.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 
 /** Generates several sets of pieces of one bundle, as lists. Some of them are empty or complete. */
@@ -9,12 +9,12 @@ const bundles = fc.integer({ min: 1, max: 70 }).chain((count) => {
   return fc.record({ all: fc.constant(all), lists: fc.array(list, { minLength: 2, maxLength: 10 }) })
 })
 
-function forAll(check: (all: number[], lists: number[][], sets: PieceSet[]) => void) {
+async function forAll(check: (all: number[], lists: number[][], sets: PieceSet[]) => void) {
   const property = fc.property(bundles, ({ all, lists }) => {
     const sets = lists.map((list) => list.reduce((set, index) => set.with(index), PieceSet.none(all.length)))
     check(all, lists, sets)
   })
-  fc.assert(property, { seed: 1, numRuns: 300 })
+  await fc.assert(property, { seed: 1, numRuns: 300 })
 }
 
 describe('piece set', () => {

@@ -85,7 +85,7 @@ class End {
   rounds(forMs: number): { at: number; to: string; fresh: string[] }[] {
     const begun: { at: number; to: string; fresh: string[] }[] = []
     this.context.neighbours = ['peer-b', 'peer-c']
-    for (let now = 1; now <= forMs; ) {
+    for (let now = 1; now <= forMs;) {
       const nextAt = this.core.tick(now)
       for (const { to, message } of this.sent())
         if (message.kind === 'summary') begun.push({ at: now, to, fresh: (message.fresh ?? []).map(([peer]) => peer) })

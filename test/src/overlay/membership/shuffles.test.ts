@@ -43,7 +43,7 @@ class Fixture {
   /** Starts a shuffle. Returns the neighbour and the message. */
   begin(): { to: string; message: Shuffle; now: number } {
     // A peer's clock shows fractions of milliseconds.
-    for (let now = 1000.25; ; ) {
+    for (let now = 1000.25; ;) {
       const next = this.shuffles.tick(now)
       const [first] = this.sent()
       if (first !== undefined) return { ...first, now }

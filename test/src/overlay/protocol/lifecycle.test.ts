@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   BEGUN,
   commit,
@@ -91,9 +91,9 @@ describe('the life cycle (SPEC L)', () => {
     assert.equal(last.state.interruptions, 0)
   })
 
-  it('property: attempt numbers grow over any legal history with restarts, and are never used twice', () => {
+  it('property: attempt numbers grow over any legal history with restarts, and are never used twice', async () => {
     const choices = fc.array(fc.tuple(fc.nat(), fc.boolean()), { maxLength: 60 })
-    fc.assert(
+    await fc.assert(
       fc.property(choices, (steps) => {
         let state = emptyObject('IntSet')
         const used = new Set<number>()

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Refusal } from '../../../../src/errors.ts'
 import { MAX_GROUP_MEMBERS } from '../../../../src/names.ts'
 import { MAX_RECORD_BYTES, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -85,9 +85,9 @@ describe('sealed records', () => {
     assert.equal(boundVersionVector({ A: { ...object, reason: 'it waits' } }).A?.reason, 'it waits')
   })
 
-  it('T11: any flipped bit is refused', () => {
+  it('T11: any flipped bit is refused', async () => {
     const bytes = one.sealRecord(recordOf(one.peer))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.nat(7), (at, bit) => {
         const flipped = bytes.slice()
         flipped[at]! ^= 1 << bit
@@ -96,9 +96,9 @@ describe('sealed records', () => {
     )
   })
 
-  it('hash53 is exact, and spread over 53 bits', () => {
+  it('hash53 is exact, and spread over 53 bits', async () => {
     // sha-256 of "" begins e3b0c44298fc1c: its first 53 bits.
     assert.equal(hash53(''), Number(0xe3b0c44298fc1cn >> 3n))
-    fc.assert(fc.property(fc.string(), (text) => Number.isSafeInteger(hash53(text)) && hash53(text) >= 0))
+    await fc.assert(fc.property(fc.string(), (text) => Number.isSafeInteger(hash53(text)) && hash53(text) >= 0))
   })
 })

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isSameJson } from '../../../../src/overlay/protocol/same-json.ts'
 
 describe('isSameJson', () => {
-  it('agrees with a comparison of the parsed JSON', () => {
+  it('agrees with a comparison of the parsed JSON', async () => {
     const leaf = fc.constantFrom(0, 1, '', '0', null, true)
     const name = fc.constantFrom('a', '0', 'length', 'constructor')
     const { value } = fc.letrec((tie) => ({
@@ -20,6 +20,6 @@ describe('isSameJson', () => {
       assert.equal(isSameJson(a, b), isDeepStrictEqual(parsed(a), parsed(b)))
       assert.ok(isSameJson(a, parsed(a)))
     }
-    fc.assert(fc.property(value, value, agrees), { seed: 1, numRuns: 3000 })
+    await fc.assert(fc.property(value, value, agrees), { seed: 1, numRuns: 3000 })
   })
 })

@@ -1,6 +1,6 @@
 /** Designs for text with undo, rankings, messages and tags. Their bugs appear only after many calls or in a particular order. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { alike, defineSpec, defineType, domain, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Encoded } from '../../../../node/base/encoding/encoded-value.ts'
 import { answerKeyOf, argumentText } from '../../../../src/spec/model/deep-equality.ts'
 import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
@@ -31,8 +31,8 @@ const outcomeOf = (run: () => unknown): unknown => {
 }
 
 describe('plain values', () => {
-  it('a copy equals the result of the wire codec, or both reject the value', () => {
-    fc.assert(
+  it('a copy equals the result of the wire codec, or both reject the value', async () => {
+    await fc.assert(
       fc.property(value, (one) => {
         const [wired, copied] = [() => Encoded.of(one).value, () => passed(one)].map(outcomeOf)
         assert.deepStrictEqual(copied, wired)

@@ -95,7 +95,7 @@ export class AttachedProcess implements CommandControls {
 
   async #untilQuiet(): Promise<void> {
     // Two quiet periods are required, because the first may have passed while a backup had paused this process.
-    for (let quietPeriods = 0; quietPeriods < 2; ) {
+    for (let quietPeriods = 0; quietPeriods < 2;) {
       const before = this.#writtenChunks
       await delay(QUIET_MS)
       const isQuiet = this.#unwrittenChunks === 0 && this.#writtenChunks === before

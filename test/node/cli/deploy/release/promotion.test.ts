@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { downloadContents, readPromoted } from '../../../../../node/authoring/application/promoted-contents.ts'
 import { writeArchive } from '../../../../../node/authoring/application/release-archive.ts'
 import { readWhole } from '../../../../../node/authoring/application/release-files.ts'
@@ -369,7 +369,7 @@ describe('the promotion of a release', function () {
       const play = async (steps: string[]): Promise<void> => {
         for (const one of await playHistory([...steps, 'promote'])) outcomes.add(one)
       }
-      await fc.assert(fc.asyncProperty(fc.noBias(histories), play), { seed: 1, numRuns })
+      await fc.assert(fc.property(fc.noBias(histories), play), { seed: 1, numRuns })
       assert.deepEqual([...outcomes].sort(), ['CheckFailed', 'StaleParent', 'shipped'])
     }).timeout(600_000)
 

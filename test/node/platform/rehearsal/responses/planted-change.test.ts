@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { joinOutcomes, partition } from '../../../../../node/platform/rehearsal/coverage.ts'
 import { objectFiles, takeInventory } from '../../../../../node/platform/rehearsal/state/inventory.ts'
 import {
@@ -122,7 +122,7 @@ describe('a change that is planted in random databases and JSON files', () => {
     [25, ''],
     [400, ' @long']
   ] as const)
-    it(`is found or listed, and affects no other place, in ${numRuns} states${tag}`, () => {
+    it(`is found or listed, and affects no other place, in ${numRuns} states${tag}`, async () => {
       const property = fc.property(fc.noShrink(fc.noBias(fc.nat())), (seed) => {
         const root = mkdtempSync(join(tmpdir(), 'upstart-planted-'))
         try {
@@ -131,6 +131,6 @@ describe('a change that is planted in random databases and JSON files', () => {
           rmSync(root, { recursive: true })
         }
       })
-      fc.assert(property, { numRuns })
+      await fc.assert(property, { numRuns })
     }).timeout(300_000)
 })

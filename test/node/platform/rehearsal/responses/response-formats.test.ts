@@ -4,7 +4,7 @@ import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { parseRequests, type RecordedRequest } from '../../../../../node/base/http/recorded-request.ts'
 import { routeOf } from '../../../../../node/peer/daemon/sampling/samples.ts'
 import { withPublicNames } from '../../../../../node/platform/rehearsal/public-names.ts'
@@ -293,7 +293,7 @@ describe('one change at a random place in a response with varying values', () =>
   const grids = fc.array(fc.array(cells, { minLength: 1, maxLength: 4 }), { minLength: 1, maxLength: 6 })
 
   for (const [type, { write, place }] of Object.entries(FORMATS))
-    it(`is found in ${type}, unless that very value varies and is listed`, () => {
+    it(`is found in ${type}, unless that very value varies and is listed`, async () => {
       const property = fc.property(grids, fc.nat(), fc.nat(), (grid, y, x) => {
         const row = grid[y % grid.length]!
         const chosen = row[x % row.length]!
@@ -309,6 +309,6 @@ describe('one change at a random place in a response with varying values', () =>
         if (chosen.varies) assert.ok(gaps.some((one) => one?.endsWith(place({ ...chosen, value: '' }, x % row.length))))
         else assert.equal(halts.length, 1)
       })
-      fc.assert(property, { numRuns: 150 })
+      await fc.assert(property, { numRuns: 150 })
     })
 })

@@ -4,7 +4,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Finding } from '../../../../../node/platform/rehearsal/findings.ts'
 import { objectFiles, takeInventory } from '../../../../../node/platform/rehearsal/state/inventory.ts'
 import { compareCounts, compareStates } from '../../../../../node/platform/rehearsal/state/losses.ts'
@@ -70,7 +70,7 @@ const brief = (findings: readonly Finding[]): string[] =>
     .flatMap(({ halts, kind, subject, fields, count }) => (halts ? [`${kind} ${subject} ${fields} ${count}`] : []))
     .sort()
 
-export function checkSkippedRows(numRuns: number, seed: number): void {
+export async function checkSkippedRows(numRuns: number, seed: number): Promise<void> {
   const property = fc.property(scenario, ({ settings, served, migration }) => {
     const work = mkdtempSync(join(tmpdir(), 'upstart-skipped-'))
     using stack = new DisposableStack()
@@ -97,5 +97,5 @@ export function checkSkippedRows(numRuns: number, seed: number): void {
     const describe = ({ findings, gaps }: (typeof expected)[number]) => [brief(findings), gaps]
     assert.deepEqual(found.map(describe), expected.map(describe))
   })
-  fc.assert(property, { numRuns, seed })
+  await fc.assert(property, { numRuns, seed })
 }
