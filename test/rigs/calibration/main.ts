@@ -2,6 +2,7 @@
  * `scripts/validate --real` runs the same upgrades on real peers and in the simulator, and fails if a percentile or a share of the
  * calls is outside its bound. The peers share the CPUs of one machine, so their links are slow enough to limit the downloads.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { availableParallelism, loadavg } from 'node:os'
@@ -13,8 +14,9 @@ import { immediateSchedule } from '../../../sim/scenario.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { installLineTools } from '../../harness/line.ts'
 import { callTableOf, compare, compareCalls, plotOf, tableOf } from './comparison.ts'
+import type { CpuTimes } from './peer.ts'
 import { simulate, simulateCalls } from './simulated.ts'
-import { type CallTotals, type CpuTimes, type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
+import { type CallTotals, type Fleet, MAX_PEERS, type Run, TimedRollouts } from './timed-rollouts.ts'
 
 const REST_MS = 2_000
 /** These upgrades are not compared. They install the object, and let the peers load and compile their code. */

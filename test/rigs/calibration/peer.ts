@@ -11,7 +11,14 @@ import { CallError } from '../../../src/errors.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { type Moment, Observer } from '../../harness/observer.ts'
 import { CLASS } from '../../harness/sized-upgrades.ts'
-import type { CpuTimes } from './timed-rollouts.ts'
+
+/** The CPU time that a peer's main thread needs, from the end of one turn to the end of the next. */
+export interface CpuTimes<Time> {
+  /** To verify, forward and store an entry. */
+  entryMs: Time
+  /** To handle any other message. */
+  messageMs: Time
+}
 
 const observer = new Observer()
 let peer: RunningPeer | undefined

@@ -8,7 +8,8 @@ import { compile } from '../../../sim/scenario-file/compile.ts'
 import { loadScenario } from '../../../sim/scenario-file/files.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { PAYLOAD_SHARE } from '../../harness/line.ts'
-import { CALLS, type CallTotals, type CpuTimes, type Fleet, type Run } from './timed-rollouts.ts'
+import type { CpuTimes } from './peer.ts'
+import { CALLS, type CallTotals, type Fleet, type Run } from './timed-rollouts.ts'
 
 /** The real peers share a few CPUs, and all of them verify, store and forward a new entry at almost the same moment. */
 export interface SharedCpus extends CpuTimes<number> {

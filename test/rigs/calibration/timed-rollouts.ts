@@ -14,7 +14,8 @@ import { Line } from '../../harness/line.ts'
 import { type Moment, STEPS, type Step } from '../../harness/observer.ts'
 import { ballast, type MadeUpgrade, makeUpgrade } from '../../harness/sized-upgrades.ts'
 import { Worker } from '../../harness/worker.ts'
-import { quantileOf } from './comparison.ts'
+import { median } from '../demo/report.ts'
+import type { CpuTimes } from './peer.ts'
 
 const BOUND_MS = 600_000
 /** Polling costs the peers CPU time. They record their own times, so rare polls lose no precision. */
@@ -33,14 +34,6 @@ export interface CallTotals {
   calls: number
   adapted: number
   retried: number
-}
-
-/** The CPU time that a peer's main thread needs, from the end of one turn to the end of the next. */
-export interface CpuTimes<Time> {
-  /** To verify, forward and store an entry. */
-  entryMs: Time
-  /** To handle any other message. */
-  messageMs: Time
 }
 
 /** The description from which both the real and the simulated fleet are built. */
@@ -161,10 +154,7 @@ export class TimedRollouts {
   /** Returns the median CPU times of all peers since the previous call. */
   async takeCpuTimes(): Promise<CpuTimes<number>> {
     const all = await Promise.all(this.#peers.map(({ call }) => call.takeCpuTimes()))
-    const medianOf = (work: keyof CpuTimes<number>): number => {
-      const sorted = all.flatMap((one) => one[work]).sort((a, b) => a - b)
-      return quantileOf(sorted, 0.5)
-    }
+    const medianOf = (work: keyof CpuTimes<number>): number => median(all.flatMap((one) => one[work]))
     return { entryMs: medianOf('entryMs'), messageMs: medianOf('messageMs') }
   }
 
