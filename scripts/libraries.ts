@@ -8,8 +8,8 @@ import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSyn
 import { dirname, join, relative } from 'node:path'
 import { type Libraries, stampOf } from '../node/base/startup/bundled-dependencies.ts'
 
-/** These packages keep native code in separate files, so they cannot be bundled. */
-const NATIVE = ['esbuild', 'cbor-extract']
+/** This package keeps native code in separate files, so it cannot be bundled. */
+const NATIVE = ['esbuild']
 /** This package is rarely used. Sharing modules with it would make every program load one more file at startup. */
 const APART = ['@libp2p/prometheus-metrics']
 /** Fastify loads these only for schemas and for tests, and they are larger than fastify itself. */

@@ -76,7 +76,6 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
     format: 'cjs',
     target: 'node26',
     conditions: [],
-    external: ['cbor-extract'],
     define: { 'import.meta': 'importMeta' },
     // A script has no module loader, so a dynamic import of a library becomes a call of `require`.
     supported: { 'dynamic-import': false },
@@ -85,9 +84,10 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
     minifySyntax: true,
     lineLimit: 160,
     legalComments: 'inline',
-    // Libraries see the `import.meta` of the entry point, from which they can find other packages.
+    // Libraries see the `import.meta` of the entry point, from which they can find other packages. If none does, esbuild
+    // gives that name to a variable of a source file.
     banner: {
-      js: `(function (require, importMetaOf) { "use strict"; const module = {}, importMeta = importMetaOf("${entry}");`
+      js: `(function (require, importMetaOf) { "use strict"; const module = {}; var importMeta = importMetaOf("${entry}");`
     },
     footer: { js: 'return module.exports })' },
     plugins: [plugin]

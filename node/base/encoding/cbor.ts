@@ -4,7 +4,8 @@
  * classes.
  */
 import { isUtf8 } from 'node:buffer'
-import { Encoder } from 'cbor-x'
+// The package's main entry would load a native addon, which slows every start.
+import { Encoder } from 'cbor-x/encode'
 import { Refusal } from '../../../src/errors.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
 import { MAX_OBJECTS } from '../../../src/versions/state-store.ts'
@@ -13,10 +14,7 @@ import { decodeFlat, encodeFlat, flatEnd, NOT_FLAT } from './flat-values.ts'
 export { MAX_DEPTH, MAX_OBJECTS }
 
 const MAX_BIGINT_BYTES = 1024
-/**
- * Without its native addon, cbor-x drops a leading byte order mark from strings longer than this. Hosted processes run without
- * the addon.
- */
+/** Without its native addon, cbor-x drops a leading byte order mark from strings longer than this. */
 const MAX_SHORT_STRING_BYTES = 64
 const TAG_DATE = 1
 const TAG_BIGINT = 2

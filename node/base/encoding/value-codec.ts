@@ -3,7 +3,7 @@
  * packed by earlier releases may also pass values that change when they are encoded. Every release can decode what this module
  * writes.
  */
-import { addExtension } from 'cbor-x'
+import { addExtension } from 'cbor-x/encode'
 import type { Value } from '../../../src/versions/author-api.ts'
 import {
   CHANGED_VALUE,

@@ -10,8 +10,6 @@ import { checkedKey, MAX_OBJECTS, MAX_VALUE_BYTES } from '../../versions/state-s
 
 const MAX_BIGINT_BITS = 8192n
 const TWO_TO_64 = 1n << 64n
-/** The codec encodes strings below this length with its own UTF-8 encoder. That encoder writes three invalid bytes for a lone surrogate. */
-const SHORT_STRING = 64
 
 /** The number of arrays, objects, dates and long bigints found so far in the value that is being copied. */
 let objects = 0
@@ -38,7 +36,7 @@ export function readBack(value: Value): Value {
 function copyOf(value: unknown, depth: number): unknown {
   switch (typeof value) {
     case 'string':
-      return wellFormed(value)
+      return value.toWellFormed()
     case 'number':
     case 'boolean':
     case 'undefined':
@@ -52,11 +50,6 @@ function copyOf(value: unknown, depth: number): unknown {
     default:
       return refuse(`Unknown type: ${typeof value}`)
   }
-}
-
-function wellFormed(text: string): string {
-  if (text.isWellFormed()) return text
-  return text.length < SHORT_STRING ? text.replaceAll(/\p{Surrogate}/gu, '\ufffd'.repeat(3)) : text.toWellFormed()
 }
 
 const isLong = (value: bigint): boolean => value >= TWO_TO_64 || value <= -TWO_TO_64
@@ -82,7 +75,7 @@ function objectOf(value: object, depth: number): unknown {
   const copy: Record<string, unknown> = {}
   for (const key of Object.keys(value)) {
     if (key === '__proto__') refuse('the key __proto__')
-    copy[wellFormed(key)] = copyOf((value as Record<string, unknown>)[key], depth + 1)
+    copy[key.toWellFormed()] = copyOf((value as Record<string, unknown>)[key], depth + 1)
   }
   return copy
 }

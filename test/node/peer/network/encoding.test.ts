@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import { Encoder } from 'cbor-x'
+import { Encoder } from 'cbor-x/encode'
 import * as fc from 'fast-check'
 import {
   check,
