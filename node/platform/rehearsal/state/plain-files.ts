@@ -1,6 +1,9 @@
 /** Compares the files that are neither databases nor JSON: by their values if a line is a record, and otherwise by their words. */
 import { fstatSync, readFileSync, statSync } from 'node:fs'
+import { crc32 } from 'node:zlib'
 import { parse } from 'csv-parse/sync'
+import { getOrInsert } from '../../../../src/caches.ts'
+
 import { formatCount } from '../../../../src/format.ts'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { PartsHash, partsOf, readPart, sha256OfFile } from '../../../base/files/file-contents.ts'
@@ -11,7 +14,10 @@ const TABLE = /\.(csv|tsv)$/i
 const JSON_LINES = /\.(jsonl|ndjson)$/i
 /** What separates two words depends on the layout, as in `name: ann` and `"name" = 'ann'`. */
 const WORD = /[^\t\n\r "',:;=[\]{}]+/g
-/** The values of a file are held in memory. */
+const BYTE_ORDER_MARK = /^\xef\xbb\xbf/
+/** A file with more fields probably has ids as its keys. */
+const MAX_FIELDS = 64
+/** A file and the hashes of its values are held in memory. */
 const MAX_PARSED_BYTES = 32 * 1024 * 1024
 
 export const hasRecords = (file: string): boolean => TABLE.test(file) || JSON_LINES.test(file)
@@ -25,51 +31,90 @@ function hasOnlyGrown(was: string, now: string): boolean {
   return start.finish() === sha256OfFile(was)
 }
 
-/** The values of one line, without blank ones. A value that is nested in another one has no field. */
-type Line = [field: string | undefined, value: string][]
+/** A value that is nested in another one, or whose column has no name of its own, has no field. */
+type Cell = [field: string | undefined, value: string]
 
-/** The first line usually names the columns. It is left out, because a rename is no loss. */
-function readTable(text: string): Line[] {
-  const lenient = { relaxColumnCount: true, relaxQuotes: true, skipRecordsWithError: true, trim: true }
-  const breaks = { delimiter: [',', ';', '\t'], recordDelimiter: ['\r\n', '\n', '\r'] }
-  const [names = [], ...rows] = parse(text, { ...lenient, ...breaks })
-  return rows.map((cells) => cells.flatMap((cell, at): Line => (cell === '' ? [] : [[names[at], cell]])))
+/** The hashes of a file's values. The values themselves would take many times the size of the file. */
+class Contents {
+  readonly values: number[] = []
+  /** The hash of each record's value, by field. A record without that value leaves a hole. */
+  readonly columns = new Map<string, number[]>()
+  records = 0
+
+  addValue(value: string): number {
+    const hash = crc32(value)
+    this.values.push(hash)
+    return hash
+  }
+
+  addRecord(cells: readonly Cell[]): void {
+    const filled = cells.filter(([, value]) => value !== '')
+    for (const [field, value] of filled) {
+      const hash = this.addValue(value)
+      if (field === undefined) continue
+      if (!this.columns.has(field) && this.columns.size >= MAX_FIELDS) continue
+      getOrInsert(this.columns, field, () => [])[this.records] = hash
+    }
+    if (filled.length > 0) this.records += 1
+  }
+
+  /** Returns one hash for each record, which covers these fields. */
+  project(fields: readonly string[]): Float64Array {
+    const columns = fields.map((field) => this.columns.get(field)!)
+    const hashOf = (at: number): number =>
+      columns.length === 1 ? (columns[0]![at] ?? 0) : crc32(columns.map((column) => column[at]).join())
+    return Float64Array.from({ length: this.records }, (_, at) => hashOf(at))
+  }
 }
 
-function readJsonLine(text: string): Line {
-  const list = (field: string | undefined, value: unknown): Line =>
-    listLeaves(value).flatMap((one): Line => (one === null || one === '' ? [] : [[field, scalarKey(one)]]))
+/** The first line usually names the columns. It is left out, because a rename is no loss. */
+function readTable(text: string, contents: Contents): void {
+  const lenient = { relaxColumnCount: true, relaxQuotes: true, skipRecordsWithError: true, trim: true }
+  const breaks = { delimiter: [',', ';', '\t'], recordDelimiter: ['\r\n', '\n', '\r'] }
+  let fields: Cell[0][] | undefined
+  const onRecord = (cells: string[]): null => {
+    if (fields !== undefined) contents.addRecord(cells.map((cell, at) => [fields![at], cell]))
+    fields ??= cells.map((name) => (cells.indexOf(name) === cells.lastIndexOf(name) ? name : undefined))
+    return null
+  }
+  parse(text, { ...lenient, ...breaks, onRecord })
+}
+
+function readJsonLine(text: string): Cell[] {
+  const list = (field: string | undefined, value: unknown): Cell[] =>
+    listLeaves(value).map((one) => [field, one === null || one === '' ? '' : scalarKey(one)])
   const parsed = parseJson(text) ?? text
   if (!isRecord(parsed) || Array.isArray(parsed)) return list(undefined, parsed)
   return Object.entries(parsed).flatMap(([field, value]) => list(isRecord(value) ? undefined : field, value))
 }
 
-/** Replacement characters would make different letters look equal. */
-const readText = (path: string): string => readFileSync(path, 'latin1')
-
-const readLines = (path: string): Line[] =>
-  TABLE.test(path) ? readTable(readText(path)) : readText(path).split(/\r?\n/).map(readJsonLine)
-
-const listWords = (path: string): string[] => readText(path).match(WORD) ?? []
-
-function countMissing(was: readonly string[], now: readonly string[]): number {
-  const left = new Map<string, number>()
-  for (const value of was) left.set(value, (left.get(value) ?? 0) + 1)
-  for (const value of now) if (left.has(value)) left.set(value, left.get(value)! - 1)
-  return [...left.values()].reduce((sum, count) => sum + Math.max(0, count), 0)
+function readContents(path: string): Contents {
+  const contents = new Contents()
+  // Replacement characters would make different letters look equal.
+  const text = readFileSync(path, 'latin1').replace(BYTE_ORDER_MARK, '')
+  if (TABLE.test(path)) readTable(text, contents)
+  else if (JSON_LINES.test(path)) for (const line of text.split(/\r?\n/)) contents.addRecord(readJsonLine(line))
+  else for (const [word] of text.matchAll(WORD)) contents.addValue(word)
+  return contents
 }
 
-const listValues = (lines: readonly Line[]): string[] => lines.flatMap((line) => line.map(([, value]) => value))
+function countMissing(was: ArrayLike<number>, now: ArrayLike<number>): number {
+  const present = Float64Array.from(now).sort()
+  let at = 0
+  let missing = 0
+  for (const hash of Float64Array.from(was).sort()) {
+    while (at < present.length && present[at]! < hash) at += 1
+    if (present[at] === hash) at += 1
+    else missing += 1
+  }
+  return missing
+}
 
-/** Counts the records whose values no longer belong together, in the fields that all old and all new records have. */
-function countMixedUp(was: readonly Line[], now: readonly Line[]): number {
-  const [before, after] = [was, now].map((lines) => lines.flatMap((line) => (line.length > 0 ? new Map(line) : [])))
-  const all = [...before!, ...after!]
-  const fields = [...(all[0]?.keys() ?? [])].filter((one) => one !== undefined && all.every((line) => line.has(one)))
-  if (fields.length < 2) return 0
-  const describe = (line: ReadonlyMap<string | undefined, string>): string =>
-    JSON.stringify(fields.map((field) => line.get(field)))
-  return countMissing(before!.map(describe), after!.map(describe))
+/** Counts the records whose values no longer belong together, in the fields that have kept all of their values. */
+function countMixedUp(was: Contents, now: Contents): number {
+  const countChanged = (fields: readonly string[]): number => countMissing(was.project(fields), now.project(fields))
+  const kept = [...was.columns.keys()].filter((field) => now.columns.has(field) && countChanged([field]) === 0)
+  return kept.length < 2 ? 0 : countChanged(kept)
 }
 
 /** Says what a file has lost, or returns undefined if it has kept its contents. Their order and their layout do not matter. */
@@ -77,12 +122,10 @@ export function describeLostContents(was: string, now: string): string | undefin
   if (hasOnlyGrown(was, now)) return undefined
   if ([was, now].some((path) => statSync(path).size > MAX_PARSED_BYTES))
     return 'was overwritten, and is too large to be searched for its former contents'
-  if (!hasRecords(was))
-    return countMissing(listWords(was), listWords(now)) > 0 ? 'was overwritten or truncated' : undefined
-  const before = readLines(was)
-  const after = readLines(now)
-  const lost = countMissing(listValues(before), listValues(after))
-  if (lost > 0) return `has lost ${formatCount(lost, 'value')}`
+  const before = readContents(was)
+  const after = readContents(now)
+  const lost = countMissing(before.values, after.values)
+  if (lost > 0) return hasRecords(was) ? `has lost ${formatCount(lost, 'value')}` : 'was overwritten or truncated'
   const mixed = countMixedUp(before, after)
   return mixed > 0 ? `has mixed up the values of ${formatCount(mixed, 'record')}` : undefined
 }

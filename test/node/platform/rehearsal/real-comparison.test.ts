@@ -45,7 +45,7 @@ const FILES = {
   'uploads/b.png': '\x89PNG',
   'orders/open.csv': 'name,currency\nann,EUR\nbob,EUR\n',
   'orders/paid.jsonl': '{"by":"ann","cents":5}\n',
-  'orders/due.csv': 'who,cents\ncy,75\nann,2500\n',
+  'orders/due.csv': '\ufeffwho,cents\ncy,75\nann,2500\nbo,\n',
   'orders/due.jsonl': '{"who":"cy","cents":75}\n{"who":"ann","cents":2500}\n',
   'orders/todos.db': '{"text":"milk"}\n{"text":"rent"}\n',
   'logs/payments.log': 'paid\n',
@@ -167,7 +167,7 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
   ['an emptied CSV file', write('orders/open.csv', '\n'), ['changed:orders/ 1/5']],
   ['a CSV file without a column', write('orders/open.csv', 'name\nann\nbob\n'), ['changed:orders/ 1/5']],
   ['JSON Lines without their values', write('orders/paid.jsonl', '{}\n'), ['changed:orders/ 1/5']],
-  ['CSV with mixed-up records', write('orders/due.csv', 'who,cents\nann,75\ncy,2500\n'), ['changed:orders/ 1/5']],
+  ['CSV with mixed-up records', write('orders/due.csv', 'who,cents\nann,75\ncy,2500\nbo,\n'), ['changed:orders/ 1/5']],
   [
     'JSON Lines with mixed-up records',
     write('orders/due.jsonl', '{"who":"ann","cents":75}\n{"who":"cy","cents":2500}\n'),
@@ -223,7 +223,11 @@ const CORRECT: [what: string, migrate: Step][] = [
     'a JSON file whose contents move under a key',
     write('uploads/a.json', '{"version":2,"order":{"total":1,"items":[1,2]}}')
   ],
-  ['sorted records with another order of columns', write('orders/due.csv', 'cents,new,who\n2500,75,ann\n75,75,cy\n')],
+  [
+    'sorted records with another order of columns',
+    write('orders/due.csv', 'cents,new,who\n2500,75,ann\n,,bo\n75,75,cy\n')
+  ],
+  ['a field whose values move to another one', write('orders/due.csv', 'who,cents,old\ncy,1,75\nann,2,2500\nbo,3,\n')],
   ['JSON Lines with another layout', write('orders/paid.jsonl', '{ "cents": 5, "by": "ann", "at": 1 }\r\n')],
   ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
   [
