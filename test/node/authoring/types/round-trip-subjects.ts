@@ -70,11 +70,13 @@ export async function startPeers(fleet: LiveFleet, sources: string[]): Promise<S
   await fleet.spawn('gateway', 'g1', host.addresses, { flags: ['--service', 'Other', ...gateways] })
   const client = await fleet.client(host.addresses)
   const url = (version: number) => `http://127.0.0.1:${ports[version - 1]}`
+  const describeHost = async () => (await client.status()).peers.find(({ peer }) => peer === host.peer)
+  const serves = async (version: number) => {
+    const own = (await describeHost())?.objects['Shop']
+    return own?.version === version && own.serving
+  }
   const reach = (version: number) =>
-    until(`the host serves version ${version}`, async () => {
-      const own = (await client.status()).peers.find(({ peer }) => peer === host.peer)?.objects['Shop']
-      return own?.version === version && own.serving
-    })
+    until(`the host serves version ${version}`, () => serves(version), 60_000, describeHost)
   await client.injectUpgrade(first)
   await reach(1)
   await client.injectUpgrade(second)

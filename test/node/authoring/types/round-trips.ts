@@ -31,8 +31,9 @@ export interface Size {
   hasRollback: boolean
 }
 
+/** The form of version 2 drops a field on purpose, for which a rehearsal would halt it. */
 const upgradeOf = (version: number): string => `import { defineUpgrade, manual } from 'upstart-peer'
-export default defineUpgrade({ version: ${version}, description: 'a shop', classes: { Shop: { object: './shop.ts'${version === 1 ? '' : ', schedule: { when: manual(), constraints: [] }'} } } })`
+export default defineUpgrade({ version: ${version}, description: 'a shop', classes: { Shop: { object: './shop.ts'${version === 1 ? '' : ', rehearse: "none", schedule: { when: manual(), constraints: [] }'} } } })`
 
 function methodText({ name, parameters }: DrawnMethod): string {
   const declared = parameters.map(({ name, type, preset }) => `${name}: ${type.text}${preset ? ` = ${preset.js}` : ''}`)
