@@ -33,6 +33,8 @@ export function readKnownFields<T>(schema: z.ZodType<T>, value: unknown): Readin
   for (const issue of result.error.issues) {
     if (issue.code !== 'unrecognized_keys') continue
     const owner = issue.path.reduce((inner: any, key) => inner[key], value)
+    // The schema takes the indexes of bytes for fields.
+    if (ArrayBuffer.isView(owner)) return { result }
     for (const name of issue.keys) {
       fields.push([name, owner[name]])
       delete owner[name]

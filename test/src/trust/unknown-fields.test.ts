@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { z } from 'zod'
 import { encode } from '../../../src/canonical-json.ts'
 import { messageSchema } from '../../../src/overlay/protocol/messages.ts'
 import { authority } from '../../../src/overlay/protocol/record-signing.ts'
@@ -220,6 +221,7 @@ describe('U5: fields of a later release', () => {
     const later = () => ({ ...known, tide: 1, contacts: [{ ...known.contacts[0], ebb: 1 }] })
     assert.deepEqual(validated(messageSchema, later(), 'message'), known)
     assert.throws(() => validated(messageSchema, { ...later(), required: ['ebb'] }, 'message'), { name: 'PeerTooOld' })
+    assert.throws(() => validated(z.strictObject({}), Uint8Array.of(1), 'message'), { name: 'Malformed' })
     assert.throws(() => validated(messageSchema, { ...later(), answer: 1 }, 'message'), { name: 'Malformed' })
   })
 })
