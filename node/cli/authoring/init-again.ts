@@ -97,6 +97,9 @@ function changedSince(upgrades: readonly Envelope<Manifest>[], undone: Envelope<
   return [...new Set(later)].filter((name) => undone.content.classes.some(({ from }) => from === name))
 }
 
+/** Matches a description and its closing quote, unless it is already marked as corrected. */
+const DESCRIPTION = /(\bdescription:\s*(['"`])(?:\\.|(?!\2)[^\\])*)(?<!, corrected)(\2)/
+
 /** Rewrites the text of `upgrade.ts` for the new version. */
 function corrected(text: string, again: number, version: number): { text: string; notes: string[] } {
   // The copied version may itself have been created with `--again`, so any existing `again` field is removed first.
@@ -106,7 +109,7 @@ function corrected(text: string, again: number, version: number): { text: string
   if (/\b(replaces|ways):/.test(text))
     notes.push(`version ${again} replaced other versions, so remove "replaces" and "ways" from upgrade.ts`)
   return {
-    text: numbered.replace(/(\bdescription:\s*(['"`]).*?)(?<!, corrected)(\2,?\s*\n)/, '$1, corrected$3'),
+    text: numbered.replace(DESCRIPTION, '$1, corrected$3'),
     notes
   }
 }

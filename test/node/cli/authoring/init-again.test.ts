@@ -18,7 +18,7 @@ describe('init --again', function () {
       ({ hash: `h${version}`, content: { version, replaces, classes: [{ from: 'Hall', to: 'Hall' }] } }) as never
     const upgrades = [upgrade(1), upgrade(2), upgrade(3, ['h2']), upgrade(4), upgrade(5, ['h4'])]
     await writeSources(join(service, 'v2'), {
-      'upgrade.ts': `export default defineUpgrade({\n  version: 2,\n  description: 'zones',\n  classes: {}\n})\n`
+      'upgrade.ts': `export default defineUpgrade({\n  version: 2,\n  description: 'zones', standIn: './a.ts',\n  classes: {}\n})\n`
     })
     const begun = async (again: number, count: number) => {
       const { directory, notes } = await beginAgain(service, upgrades.slice(0, count), again)
@@ -26,7 +26,7 @@ describe('init --again', function () {
       return await readFile(join(directory, 'upgrade.ts'), 'utf8')
     }
     const textOf = (version: number, again: number) =>
-      `export default defineUpgrade({\n  version: ${version},\n  again: ${again},\n  description: 'zones, corrected',\n  classes: {}\n})\n`
+      `export default defineUpgrade({\n  version: ${version},\n  again: ${again},\n  description: 'zones, corrected', standIn: './a.ts',\n  classes: {}\n})\n`
     try {
       assert.equal(await begun(2, 3), textOf(4, 2))
       assert.equal(await begun(4, 5), textOf(6, 4))
