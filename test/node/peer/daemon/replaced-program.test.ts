@@ -39,7 +39,9 @@ describe('a peer whose program is replaced (real peer)', function () {
     const file = join(installed, 'node/peer/runtime/daemon-requests.ts')
     const text = readFileSync(file)
     writeFileSync(file, "throw new Error('another release')")
-    await client.injectUpgrade(await fleet.pack('', await fleet.variant('v2', 'v2', [])))
+    await client.injectUpgrade(
+      await fleet.pack('', await fleet.variant('v2', 'v2', [['becomes:', "rehearse: 'none', becomes:"]]))
+    )
     const waits = async () => /files of upstart-peer were replaced/.test((await objectOf(client))?.reason ?? '')
     await until('the upgrade waits', waits, BOUND_MS, () => objectOf(client))
     const { version, serving, failed } = (await objectOf(client))!

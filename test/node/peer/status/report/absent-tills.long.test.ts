@@ -56,7 +56,7 @@ describe('200 tills, of which a third are offline', function () {
   this.timeout(600_000)
   const peers = new Map<string, Till>()
   const makePeer: MakePeer = (init, ...rest) => {
-    const annex = { name: `till-${peers.size + 1}`, reportsAll: true, mayBeOffMs: MAY_BE_OFF_MS }
+    const annex = { name: `till-${peers.size + 1}`, release: '0.12.0', reportsAll: true, mayBeOffMs: MAY_BE_OFF_MS }
     const till = new Till({ ...init, annex }, ...rest)
     peers.set(init.peer, till)
     return till
