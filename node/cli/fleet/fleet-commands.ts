@@ -141,7 +141,7 @@ export const deployCommand = defineCommand<DeployOptions>({
   heartbeat: 'always',
   summary: 'release the next version of a service',
   description:
-    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow, unless their setting may-be-off allows that',
+    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts of an application have yet to follow, unless their setting may-be-off allows that',
   examples: {
     deploy: 'release the application here, as its upstart-service.yaml describes it',
     'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',
