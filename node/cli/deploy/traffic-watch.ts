@@ -88,8 +88,9 @@ export class TrafficWatch {
   #observeReport({ peer, object }: Watched, report: TrafficReport, at: number): void {
     const key = keyOf({ peer, object })
     const last = this.#activities.get(key) ?? { at, report, silentMs: 0, patienceMs: 0 }
-    const next = { ...last, at, report }
     const isUp = peer.objects[object]?.serving === true
+    // The stop for the upgrade may publish the first calls of a version. They then count as late.
+    const next = { ...last, at, report: isUp ? report : last.report }
     const hasNewCalls = report.served > (report.version === last.report.version ? last.report.served : 0)
     if (isUp && peer.self) next.silentMs += Math.max(0, at - last.at)
     if (hasNewCalls) next.silentMs = 0

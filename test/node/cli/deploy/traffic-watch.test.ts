@@ -103,6 +103,15 @@ describe('the watch of the last peer (SPEC C61)', () => {
     assert.equal(found.said, 'real traffic, because web reported none within 10s')
   })
 
+  it('begins even if the previous version has reported its first calls only while it stopped', () => {
+    const watch = watchFrom(statusAt(0, 1, {}))
+    const stopping = statusAt(UPGRADED_S - 1, 1, { served: 9 })
+    stopping.peers[0]!.objects['IntSet']!.serving = false
+    const upgraded = statusAt(UPGRADED_S, 2, { baseline: { version: 1, calls: 9, failed: 0 } })
+    for (const status of [stopping, upgraded]) watch.observe(status)
+    assert.equal(watch.listWatched(upgraded).length, 1)
+  })
+
   it('waits for a late report on the new version, and claims no check if none comes', () => {
     const stale = { ...BUSY, version: 1 }
     const late = follow(BUSY, (seconds) => (seconds < 5 ? stale : { served: 20 }))
