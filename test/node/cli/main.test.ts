@@ -48,9 +48,13 @@ describe('upstart and upstart-peer @long', function () {
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), 'upstart-main-'))
     await writeSources(join(directory, 'v1'), INT_SET)
+    // The methods of these sources are stubs, which neither the check nor a rehearsal would pass.
     await writeSources(join(directory, 'v2'), {
       ...COLOR_SET,
-      'upgrade.ts': COLOR_SET['upgrade.ts']!.replace("rolling({ by: 'group', unavailable: 1 })", '')
+      'upgrade.ts': COLOR_SET['upgrade.ts']!.replace("rolling({ by: 'group', unavailable: 1 })", '').replace(
+        'becomes:',
+        "rehearse: 'none', becomes:"
+      )
     })
     await json('keygen', 'me.key')
     await json('root', 'new', '--open', '--root', 'me.key.pub', '--sign', 'me.key')
@@ -83,7 +87,7 @@ describe('upstart and upstart-peer @long', function () {
     await serves(1)
     await json('call', 'IntSet', 'insert', '1', '--at', '1')
     assert.equal((await json('call', 'IntSet', 'contains', '1', '--at', '1')).result, true)
-    await json('pack', 'v2', '--parent', 'v1.upgrade', '--sign', 'me.key')
+    await json('pack', 'v2', '--parent', 'v1.upgrade', '--no-strict', '--sign', 'me.key')
     await json('inject', 'v2.upgrade')
     await serves(2)
     assert.equal((await json('call', 'ColorSet', 'getColor', '1', '--at', '2')).result, 'none')

@@ -144,7 +144,7 @@ export const CASES: Case[] = [
     args: online('call', 'IntSet', 'contains', '1', '--at', '9', '--timeout', '2s'),
     name: 'Unavailable',
     code: 1,
-    names: ['version 9', 'IntSet 1']
+    names: ['version 9', 'the newest upgrade is version 1']
   },
   {
     about: 'wrong version order: a statement about a version that is not there',

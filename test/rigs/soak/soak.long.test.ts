@@ -28,7 +28,8 @@ describe('scripts/soak', function () {
     assert.equal(report.samples.length, 3)
     for (const samples of report.samples) {
       assert.ok(samples.length > 3)
-      assert.ok(samples.every(({ heapKb, handles, descriptors }) => heapKb > 5_000 && handles > 3 && descriptors > 10))
+      for (const sample of samples)
+        assert.ok(sample.heapKb > 5_000 && sample.handles > 3 && sample.descriptors > 10, JSON.stringify(sample))
     }
   })
 })

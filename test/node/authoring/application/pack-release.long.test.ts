@@ -17,8 +17,14 @@ import { FleetCode } from '../../../../node/cli/authoring/fleet-code.ts'
 import type { RemoteUpgrade } from '../../../../node/peer/bundles/remote-upgrade.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { readAssets, readRestoredAssets } from '../../../../node/platform/applications/assets/archived-assets.ts'
-import { codeOf, installCode } from '../../../../node/platform/applications/sandbox/application.ts'
+import {
+  applicationOf,
+  codeOf,
+  installCode,
+  rollbackTo
+} from '../../../../node/platform/applications/sandbox/application.ts'
 import findLastingStrays from '../../../../node/platform/applications/sandbox/lasting-strays.ts'
+import { PEER_RUNTIME } from '../../../../node/platform/applications/sandbox/runtime-offer.ts'
 import { unpackRollback } from '../../../../node/platform/rehearsal/rollback.ts'
 import { FEATURES } from '../../../../src/upgrade/application/application-description.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
@@ -50,7 +56,7 @@ describe('the bundles of a large application', function () {
     writeFileSync(join(top, 'root.json'), testFleet().rootBytes)
     app = new Repository(join(top, 'app')).write({ '.gitignore': 'packages\n', 'packages/large': PACKAGE })
     app.write({ [FILE]: `${SETTINGS}assets: { /static/: public }\n` })
-    Object.assign(status, { log: [], peers: [Object.assign(peer, { release: '0.6.0', objects: {}, waits: {} })] })
+    Object.assign(status, { log: [], peers: [Object.assign(peer, { objects: {}, waits: {} })] })
   })
   after(async () => {
     if (usual === undefined) delete process.env['XDG_CACHE_HOME']
@@ -110,7 +116,11 @@ describe('the bundles of a large application', function () {
   async function assertInstalls(module: string, name: string): Promise<string> {
     const attempt = mkdtempSync(join(top, 'attempt-'))
     const directory = filesOf(attempt, 'object')
-    await installCode(codeOf((await import(pathToFileURL(module).href)).default)!, directory)
+    Object.assign(globalThis, { [PEER_RUNTIME]: { applicationOf, rollbackTo } })
+    const imported = await import(pathToFileURL(module).href).finally(() =>
+      Reflect.deleteProperty(globalThis, PEER_RUNTIME)
+    )
+    await installCode(codeOf(imported.default)!, directory)
     assert.equal(readFileSync(join(directory, 'server.js'), 'utf8'), name)
     assert.ok(readFileSync(join(directory, 'packages/large')).equals(PACKAGE))
     return attempt
@@ -172,20 +182,15 @@ describe('the bundles of a large application', function () {
   it('U36: a release takes no files from a forgotten bundle, so the peers can delete it after the next one', async () => {
     for (const file of files.splice(0)) await file.close()
     status.log = []
-    peer.release = '0.6.0'
     app.write({ [FILE]: SETTINGS })
     await deploy('h')
     status.log[0]!.ordered = ['forget']
     assert.deepEqual(await deploy('i'), { isSmall: false, files: [], rollback: [1] })
     assert.deepEqual(await deploy('j'), { isSmall: true, files: [2], rollback: [2] })
-    peer.release = '0.5.0'
-    app.commit('Say k', { 'server.js': 'k' })
-    assert.match((await plan()).release.notes.join('\n'), /contains all of its files, .* until upstart-peer 0\.6\.0/)
   })
 
   it('S57: a release and the rollback to it name a feature only if release 0.6.0 lacks it', async () => {
     const required = (): readonly string[] => decodeVersion(files.at(-1)!.envelope.content.classes[0]!).requiredFeatures
-    peer.release = '0.7.0'
     app.write({ [FILE]: `${SETTINGS}assets: { /static/: public }\n` })
     await deploy('x')
     assert.deepEqual(required(), [])

@@ -18,7 +18,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     )
   }
   const hold = (peer: string) => toy.upstart(`hold ${peer} ${toy.operator}`)
-  const release = (peer: string) => toy.upstart(`release ${peer} ${toy.operator}`)
+  const release = (peer: string) => toy.upstart(`unhold ${peer} ${toy.operator}`)
   const runs = (at: number, version: number) =>
     cluster.until(`p${at} runs ${version}`, () => {
       const record = fleet.peers[0]!.status().peers.find(({ peer }) => peer === cluster.ids[at])!.objects['Toy']!
