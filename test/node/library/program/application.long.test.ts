@@ -9,6 +9,12 @@ import { listPreviousStates } from '../../../../node/peer/daemon/objects/previou
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
 import { defineUpgrade } from '../../../../src/index.ts'
 import type { ApplicationFields } from '../../../../src/upgrade/application/application.ts'
+import {
+  DESCRIPTION_FILE,
+  describeApplication,
+  encodeDescriptions,
+  findApplication
+} from '../../../../src/upgrade/application/application-description.ts'
 import { ApplicationPeer, fetchText, writeDuring } from '../../../harness/application-peer.ts'
 import { until } from '../../../harness/fleet.ts'
 import { Place, World } from '../../peer/processes/fixture.ts'
@@ -123,8 +129,11 @@ describe('the first installation of an application', function () {
     const object = { command: COMMAND, directory: './application', http: true, listen: 'port', application } as const
     const { classes, programs } = defineUpgrade({ version: 1, description: '', classes: { App: { object } } })
     const bundle = join(place.directory, 'code/1')
-    await writeModules(bundle, await buildModules(place.directory, [classes[0]!.object], 'copied', programs))
-    const link = { version: 1, className: 'App', role: 'current', module: join(bundle, classes[0]!.object) } as const
+    const module = classes[0]!.object
+    const modules = await buildModules(place.directory, [module], 'copied', programs)
+    const described = describeApplication(findApplication(programs[module])!)
+    await writeModules(bundle, new Map([...modules, [DESCRIPTION_FILE, encodeDescriptions({ [module]: described })]]))
+    const link = { version: 1, className: 'App', role: 'current', module: join(bundle, module) } as const
     const plan = place.plan(1, { ...link, interface: { methods: {}, calls: {} }, intercepts: [] })
     return await driver.prove(() => host.warm(plan, new World()))
   }
