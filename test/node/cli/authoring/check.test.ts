@@ -156,7 +156,7 @@ describe('upstart check', function () {
     const from = "transform: './transform.ts',"
     const replacing = await changed('upgrade.ts', from, `${from} ways: { 1: './other.ts' },`)
     await writeFile(join(replacing, 'other.ts'), 'export default function transform() {}\n')
-    const { code, out, error } = await upstart('check', replacing, '--parent', parent, '--effort', 'short')
+    const { code, out, error } = await upstart('check', replacing, '--parent', parent, '--effort=short', '--no-strict')
     assert.equal(code, 0, out + error)
   })
 

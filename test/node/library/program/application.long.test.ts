@@ -1,9 +1,10 @@
 /** SPEC Y30 to Y32: the packed code of an application, in real processes and on a real peer. */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { writeModules } from '../../../../node/authoring/pack/modules/author-modules.ts'
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
+import { findApplication } from '../../../../node/authoring/pack/programs/programs.ts'
 import { AttemptDriver } from '../../../../node/peer/attempts/attempt-driver.ts'
 import { listPreviousStates } from '../../../../node/peer/daemon/objects/previous-states.ts'
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
@@ -12,8 +13,7 @@ import type { ApplicationFields } from '../../../../src/upgrade/application/appl
 import {
   DESCRIPTION_FILE,
   describeApplication,
-  encodeDescriptions,
-  findApplication
+  encodeDescriptions
 } from '../../../../src/upgrade/application/application-description.ts'
 import { ApplicationPeer, fetchText, writeDuring } from '../../../harness/application-peer.ts'
 import { until } from '../../../harness/fleet.ts'
@@ -132,7 +132,10 @@ describe('the first installation of an application', function () {
     const module = classes[0]!.object
     const modules = await buildModules(place.directory, [module], 'copied', programs)
     const described = describeApplication(findApplication(programs[module])!)
-    await writeModules(bundle, new Map([...modules, [DESCRIPTION_FILE, encodeDescriptions({ [module]: described })]]))
+    await writeModules(
+      bundle,
+      new Map([...modules, [DESCRIPTION_FILE, encodeDescriptions({ [basename(module)]: described })]])
+    )
     const link = { version: 1, className: 'App', role: 'current', module: join(bundle, module) } as const
     const plan = place.plan(1, { ...link, interface: { methods: {}, calls: {} }, intercepts: [] })
     return await driver.prove(() => host.warm(plan, new World()))

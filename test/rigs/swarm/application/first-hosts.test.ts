@@ -141,7 +141,9 @@ describe('the first host of a simulated release', function () {
     await deploy({ schedule: 'default' }, 45_000)
     const steps = site.status().fleetProblems!.flatMap(({ remedy }) => remedy!.flatMap((one) => one.steps))
     const advised = new Set(steps.flatMap(({ command }) => command?.argv.slice(1, 3).join(' ') ?? []))
-    assert.deepEqual([...advised].sort(), ['hasten 3', 'retry 2', 'wait 2'])
+    assert.deepEqual([...advised].sort(), ['abort 3', 'deploy --migrate-without', 'hasten 3', 'retry 2', 'wait 2'])
+    const aborting = steps.findIndex(({ command }) => command?.argv[1] === 'abort')
+    assert.match(steps[aborting + 1]!.text, /^put "migrateOnce" of version 3 back/)
   })
 
   it('L50: waits for that host without the flag, until the operator signs it again as advised @long', async () => {

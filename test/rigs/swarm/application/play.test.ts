@@ -150,11 +150,12 @@ class VerdictLosingDaemon extends SimulatedDaemon {
   }
 }
 
-/** Its status makes `deploy` believe that no host could obey a release that names its first hosts. */
+/** Its status makes `deploy` believe that every host is held, so that it can name none to go first. */
 class CanaryDrawingDaemon extends SimulatedDaemon {
   override status(): Status {
     const status = super.status()
-    return { ...status, peers: status.peers.map((one) => ({ ...one, release: '0.9.0' })) }
+    const hold = { target: null, of: { labels: {} } } as Status['pauses'][number]
+    return { ...status, pauses: [hold] }
   }
 }
 
