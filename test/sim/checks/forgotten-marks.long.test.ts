@@ -6,7 +6,7 @@ import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
 const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
 /** Few scenarios depend on one of these notifications alone, and none of the first seeds does. */
-const RARE_SEEDS: Record<string, number[]> = { isolation: [105] }
+const RARE_SEEDS: Record<string, number[]> = { isolation: [13], view: [14] }
 
 /** A run may violate another rule first, in which case it is not searched for missed notifications. */
 const finds = (seed: number): boolean =>
