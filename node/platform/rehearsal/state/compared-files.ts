@@ -9,6 +9,7 @@ import { CONTENT, groupOf } from '../responses/fields.ts'
 import { hasSameJournals, type Inventory, objectFiles, seemsDatabase, UNREADABLE_DATABASE } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
 import { describeLostContents, hasRecords } from './plain-files.ts'
+import { listLostStores } from './segment-files.ts'
 import { Tally } from './tally.ts'
 
 const pathOf = ({ directory }: Inventory, file: string): string => join(objectFiles(directory), file)
@@ -83,5 +84,7 @@ export function compareFiles(before: Inventory, after: Inventory, level: 'all' |
   }
   for (const file of before.files) tally.attempt(groupOf(file), () => compareFile(file))
   compareLogs(tally, before, after)
+  for (const file of listLostStores(before.segments, after.segments))
+    tally.addFile('gone', file, 'is missing, and no later file of its store has replaced it')
   return tally.outcome
 }

@@ -21,6 +21,7 @@ import { ALL_DATA, explainError, placeOf, type Why } from '../coverage.ts'
 import { isDeclared, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
 import { fieldPath, groupOf, isRecord, prefixOf, ROOT } from '../responses/fields.ts'
+import { readSegmentNumber } from './segment-files.ts'
 
 export interface Collection {
   name: string
@@ -60,6 +61,8 @@ export interface Inventory extends Pick<Selection, 'locate'> {
   files: string[]
   /** The logs among the paths that the version calls data. */
   logs: string[]
+  /** The numbered files of the log-structured stores among those paths. */
+  segments: string[]
   gaps: Gap[]
 }
 
@@ -71,8 +74,9 @@ const CODE = /(^|\/)(node_modules|__pycache__)(\/|$)|(^|\/)\.upstart|\.pyc$/
 /** Files that a service creates again, and that a hand-written migration therefore need not copy. */
 const DISPOSABLE = /(^|\/)(\.?cache|tmp)\/|\.(pid|lock|tmp)$/
 const CACHE = /\/\.?cache\//
-/** A small file of such a name says which process or which version uses the data. */
+/** A small file of such a name says which process or which version uses the data, or which manifest of a store is current. */
 const STAMP = /\.(pid|lock)$|(^|[/._-])version(\.txt)?$/i
+const CURRENT_MANIFEST = /\/CURRENT(\.bak)?$/
 const MAX_STAMP_BYTES = 256
 /** SQLite reads these files together with their database. */
 const JOURNAL = /-(wal|shm|journal)$/
@@ -363,14 +367,15 @@ function isMessageLog(root: string, file: string): boolean {
 function isDisposable(file: string, { size }: Stats, { data }: Reading): boolean {
   if (data === undefined) return JOURNAL.test(file) || DISPOSABLE.test(file)
   const isOfEntry = (entry: string): boolean => file.startsWith(entry) && !CACHE.test(file.slice(entry.length - 1))
-  return !data.some(isOfEntry) || (size <= MAX_STAMP_BYTES && STAMP.test(file))
+  const hasStampName = STAMP.test(file) || CURRENT_MANIFEST.test(file)
+  return !data.some(isOfEntry) || (size <= MAX_STAMP_BYTES && hasStampName)
 }
 
-type SortedFiles = Pick<Inventory, 'databases' | 'files' | 'logs' | 'gaps'> & { untouched: string[] }
+type SortedFiles = Pick<Inventory, 'databases' | 'files' | 'logs' | 'segments' | 'gaps'> & { untouched: string[] }
 
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
 function sortFiles(root: string, reading: Reading, selection: Selection): SortedFiles {
-  const sorted: SortedFiles = { databases: new Map(), files: [], logs: [], gaps: [], untouched: [] }
+  const sorted: SortedFiles = { databases: new Map(), files: [], logs: [], segments: [], gaps: [], untouched: [] }
   const shipped = isFile(join(root, RECORD)) ? readRecord(root).files : {}
   const skipped = new Map<string, Gap>()
   const skip = (file: string, why: Why): void => {
@@ -382,6 +387,10 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
     const isShipped = Object.hasOwn(shipped, file)
     if (JOURNAL.test(file) && selection.listed.files.has(file.replace(JOURNAL, ''))) return
     if (isDisposable(file, status, reading)) return isShipped ? undefined : skip(file, TRANSIENT)
+    if (reading.data !== undefined && readSegmentNumber(file) !== undefined) {
+      if (selection.isTouched(file)) skip(file, UNREADABLE_DATABASE)
+      return void sorted.segments.push(file)
+    }
     if (!selection.isTouched(file)) return isShipped ? undefined : void sorted.untouched.push(file)
     if (isShipped && shipped[file] === fingerprint(path) && listJournals(path).length === 0) return
     if (isMessageLog(root, file)) {
@@ -426,7 +435,7 @@ export function takeInventory(
   reading: Reading = {},
   selection = selectAll(directory, reading)
 ): Inventory {
-  const { databases, files, logs, gaps, untouched } = sortFiles(objectFiles(directory), reading, selection)
+  const { databases, files, logs, segments, gaps, untouched } = sortFiles(objectFiles(directory), reading, selection)
   const collections: Collection[] = []
   try {
     collections.push(...countEntries(directory, selection))
@@ -443,5 +452,5 @@ export function takeInventory(
     collections.push(sumCollections(tables))
   for (const [name, { length }] of Map.groupBy([...files, ...logs, ...untouched], groupOf))
     collections.push({ name, unit: 'file', count: length, filled: new Map() })
-  return { directory, collections, databases, files, logs, gaps, locate: selection.locate }
+  return { directory, collections, databases, files, logs, segments, gaps, locate: selection.locate }
 }

@@ -48,6 +48,10 @@ const FILES = {
   'orders/due.csv': '\ufeffwho,cents\ncy,75\nann,2500\nbo,\n',
   'orders/due.jsonl': '{"who":"cy","cents":75}\n{"who":"ann","cents":2500}\n',
   'orders/todos.db': '{"text":"milk"}\n{"text":"rent"}\n',
+  'docs/queue/CURRENT': 'MANIFEST-000010',
+  'docs/queue/MANIFEST-000010': '\0m',
+  'docs/queue/000005.ldb': '\0a',
+  'docs/queue/000009.log': '\0b',
   'logs/payments.log': 'paid\n',
   'logs/payments.log.1': 'paid earlier\n',
   'logs/access.log': 'GET\n',
@@ -90,6 +94,11 @@ const write =
   (at) =>
     writeFileSync(at(file), contents)
 
+const replaceQueue = (number: string) => (at: (path: string) => string) => {
+  for (const name of ['MANIFEST-000010', '000005.ldb', '000009.log']) rmSync(at(`docs/queue/${name}`))
+  writeFileSync(at(`docs/queue/MANIFEST-${number}`), '\0n')
+  writeFileSync(at('docs/queue/CURRENT'), `MANIFEST-${number}`)
+}
 const remove =
   (...files: string[]): Step =>
   (at) => {
@@ -178,6 +187,7 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
     write('orders/todos.db', '{"text":"rent"}\n'),
     ['changed:orders/ 1/5']
   ],
+  ['a store that has begun again', replaceQueue('000002'), ['lost:docs/ 1/5']],
   ['an emptied table with the name of a migration tool', 'DELETE FROM migrations', ['lost:table:migrations 2/2']],
   ['a CSV file with fewer rows', write('orders/open.csv', 'name,currency\nann,EUR\n'), ['changed:orders/ 1/5']],
   [
@@ -217,6 +227,7 @@ const CORRECT: [what: string, migrate: Step][] = [
   ['a binary file that has grown', write('uploads/b.png', '\x89PNGmore')],
   ['a YAML file with another layout', write('docs/state.yaml', 'balance: "12"\nnew: 1\nowner:\n  - ann')],
   ['a cleared cache and a removed lock', remove('docs/cache/page', 'docs/server.lock')],
+  ['a store that has merged its numbered files', replaceQueue('000012')],
   ['a new version stamp', write('docs/VERSION', '1.3.0')],
   ['a rewritten CSV file', write('orders/open.csv', 'buyer;currency;paid\r\n"bob";EUR;no\r\nann;EUR;')],
   [
