@@ -217,7 +217,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const next = await json(`init way ${parents}`)
     assert.deepEqual(next.replaces, [2])
     assert.match(next.notes.join(), /^version 2 .*aborted.* version 3 /)
-    const { classes } = await json(`pack way/v3 ${parents}`)
+    const { classes } = await json(`pack way/v3 ${parents} --no-strict`)
     assert.equal(classes.length, 2)
 
     await unpackUpgrade(join(directory, 'v3.upgrade'), join(directory, 'way3'))
@@ -279,7 +279,12 @@ export default ({ to, future, new: next }: TransformContext): void => {
         const peers = [
           { ...before.peers[0]!, objects, waits: { Cart: { kind: 'adoption', hasFailed: true as const } } }
         ]
-        fleet.status = { ...before, log: [{ ...one, hash: first!, aborted: false }], health: versions(more), peers }
+        fleet.status = {
+          ...before,
+          log: [{ ...one, hash: first!, aborted: false, standing: 'on trial' }],
+          health: versions(more),
+          peers
+        }
         const next = await json(`init state${at} --running`)
         assert.deepEqual(next.replaces, replaces, what)
         assert.match(next.notes.join(), notes, what)
