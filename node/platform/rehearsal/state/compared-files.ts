@@ -6,7 +6,7 @@ import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
 import type { Outcome } from '../coverage.ts'
 import { CONTENT, groupOf } from '../responses/fields.ts'
-import { hasSameJournals, type Inventory, objectFiles, seemsDatabase, UNREADABLE_DATABASE } from './inventory.ts'
+import { explainUnreadable, hasSameJournals, type Inventory, objectFiles } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
 import { describeLostContents, hasRecords } from './plain-files.ts'
 import { listLostStores } from './segment-files.ts'
@@ -74,8 +74,9 @@ export function compareFiles(before: Inventory, after: Inventory, level: 'all' |
     const paths = hasRecords(file) ? undefined : compareJsonFiles(was, now, level === 'losses')
     if (paths?.length) return tally.add('overwritten', groupOf(file), () => `the file ${file} has changed`, paths)
     if (paths !== undefined && areJournalsSame) return
-    if ([was, now].some(seemsDatabase)) {
-      tally.skip(groupOf(file), { ...UNREADABLE_DATABASE, element: CONTENT })
+    const unreadable = explainUnreadable(was) ?? explainUnreadable(now)
+    if (unreadable !== undefined) {
+      tally.skip(groupOf(file), { ...unreadable, element: CONTENT })
       return tally.addFile('rewritten', file, 'has changed')
     }
     const lost = describeLostContents(was, now)

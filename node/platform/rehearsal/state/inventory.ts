@@ -82,7 +82,8 @@ const MAX_STAMP_BYTES = 256
 const JOURNAL = /-(wal|shm|journal)$/
 /** These journals hold changes that are not in their database yet, or the pages that undo them. */
 const DATA_JOURNALS = ['-wal', '-journal']
-const DATABASE_NAME = /\.(db3?|sqlite3?|mdb|duckdb|bolt)$/
+const SQLITE_NAME = /\.(db3?|sqlite3?)$/
+const OTHER_ENGINE_NAME = /\.(mdb|duckdb|bolt)$/
 /** The names of log files, including rotated ones. Storage engines give such names to their data too. */
 const LOG = /(^|\/)logs?\/|\.log([.-][\d.-]*\d)?(\.(gz|bz2|xz|zst))?$/
 const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
@@ -105,6 +106,8 @@ export const UNREADABLE_DATABASE: Why = {
   cause: 'format',
   reason: 'the rehearsal cannot read the database, which may be encrypted'
 }
+/** Such a store is mostly a queue or an index that every start rewrites, so it does not suggest a migration. */
+const OTHER_ENGINE: Why = { cause: 'format', reason: 'the rehearsal cannot read the files of this storage engine' }
 const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
 
 /** The name of the rowid that a column is least likely to have. */
@@ -127,10 +130,12 @@ const hasContents = (path: string): boolean => isFile(path) && lstatSync(path).s
 export const listJournals = (path: string): string[] =>
   DATA_JOURNALS.filter((suffix) => unlessCode(() => hasContents(path + suffix), false, 'ENAMETOOLONG'))
 
-/** Whether one of the other data files is a database, although it lacks SQLite's header. Some stores give such names to text. */
-export function seemsDatabase(path: string): boolean {
-  if (listJournals(path).length > 0) return true
-  return DATABASE_NAME.test(path) && readStart(path, PROBED_BYTES).some((byte) => byte < FIRST_TEXT_BYTE)
+/** Says why a file cannot be read if it is a database that lacks SQLite's header. Some stores give such names to text. */
+export function explainUnreadable(path: string): Why | undefined {
+  if (listJournals(path).length > 0) return UNREADABLE_DATABASE
+  if (!SQLITE_NAME.test(path) && !OTHER_ENGINE_NAME.test(path)) return undefined
+  if (readStart(path, PROBED_BYTES).every((byte) => byte >= FIRST_TEXT_BYTE)) return undefined
+  return SQLITE_NAME.test(path) ? UNREADABLE_DATABASE : OTHER_ENGINE
 }
 
 export function hasSameJournals(was: string, now: string): boolean {
@@ -388,7 +393,7 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
     if (JOURNAL.test(file) && selection.listed.files.has(file.replace(JOURNAL, ''))) return
     if (isDisposable(file, status, reading)) return isShipped ? undefined : skip(file, TRANSIENT)
     if (reading.data !== undefined && readSegmentNumber(file) !== undefined) {
-      if (selection.isTouched(file)) skip(file, UNREADABLE_DATABASE)
+      if (selection.isTouched(file)) skip(file, OTHER_ENGINE)
       return void sorted.segments.push(file)
     }
     if (!selection.isTouched(file)) return isShipped ? undefined : void sorted.untouched.push(file)

@@ -15,14 +15,13 @@ import type { Gap } from '../report.ts'
 import { CONTENT, columnsOf, groupOf, isRecord, parseJson, ROOT, scalarKey, shortened } from '../responses/fields.ts'
 import { isComputed, withoutRoundingError } from '../responses/numbers.ts'
 import {
+  explainUnreadable,
   hasSameJournals,
   type Inventory,
   objectFiles,
   openCopy,
   quoted,
-  seemsDatabase,
-  type Table,
-  UNREADABLE_DATABASE
+  type Table
 } from './inventory.ts'
 import { readChecksums } from './json-files.ts'
 
@@ -210,7 +209,8 @@ class WrittenValues {
       this.#add(field, describe(sum.exact), describe(sum.rounded))
     }
     if (sums !== undefined) return
-    if (seemsDatabase(now)) this.#skip('file', group, UNREADABLE_DATABASE, CONTENT)
+    const unreadable = explainUnreadable(now)
+    if (unreadable !== undefined) this.#skip('file', group, unreadable, CONTENT)
     const field = this.#fieldOf('file', group, CONTENT)
     field.isOpaque = true
     this.#add(field, describe(sha256OfFile(now)))
