@@ -281,7 +281,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
         ]
         fleet.status = {
           ...before,
-          log: [{ ...one, hash: first!, aborted: false, standing: 'on trial' }],
+          log: [{ ...one, hash: first!, aborted: false, standing: 'faulty' }],
           health: versions(more),
           peers
         }

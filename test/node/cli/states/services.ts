@@ -97,13 +97,15 @@ function withFile(
   code: (tag: string, faults: readonly Fault[]) => Record<string, string>
 ) {
   const findNotes = (data: string): string[] => globSync(join(data, 'objects', name, '*/**/note'))
+  const rehearsal = (faults: readonly Fault[]) =>
+    fields.startsWith('server') ? '' : `rehearse: '${rehearsalOf(faults)}'`
   const migrations = "transform: { command: ['sh', './there.sh'] }, undo: { command: ['sh', './back.sh'] }"
   return {
     name,
     directory: name.toLowerCase(),
     first: (version) => ({ 'upgrade.ts': define(version, name, asNew(version) + fields), ...code('plain', []) }),
     second: (version, _, faults, tag) => ({
-      'upgrade.ts': define(version, name, `${fields}, ${migrations}, ${SCHEDULE}, rehearse: '${rehearsalOf(faults)}'`),
+      'upgrade.ts': define(version, name, `${fields}, ${migrations}, ${SCHEDULE}, ${rehearsal(faults)}`),
       'there.sh': migration('plain', tag, modeOf(faults, 'migration')),
       'back.sh': migration(tag, 'plain', modeOf(faults, 'reverse')),
       ...code(tag, faults)
