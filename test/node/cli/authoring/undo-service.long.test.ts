@@ -98,8 +98,8 @@ describe('the rollback of a published service', function () {
     // directory `public`.
     await edit('up/v2/upgrade.ts', 'exec node_modules', 'NODE_ENV=production exec node_modules')
     await mkdir(at('up/v2/service/public'))
-    // Release 2 draws random ids for new posts, which the rehearsal rightly reports.
-    await edit('up/v2/upgrade.ts', "transform: './t", "changes: ['POST /posts'], transform: './t")
+    // A rehearsal would stop this version for the fault that the test wants to roll back.
+    await edit('up/v2/upgrade.ts', "transform: './t", "rehearse: 'none', transform: './t")
     await upstart('pack up/v2 --parent v1.upgrade --sign me -o v2.upgrade')
   }
 

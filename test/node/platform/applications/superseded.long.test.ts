@@ -79,7 +79,7 @@ describe('a first release that never ran, on a real peer', function () {
     for (const release of [1, 2]) {
       fleet.commit(release, 'hosts: each\nrehearse: none\nschedule: immediately')
       const { error } = await fleet.sign('deploy', '--for', '1ms')
-      if (release === 2) assert.match(error, /restores version 1 .*, if a host serves that first/)
+      if (release === 2) assert.match(error, /restores version 1 .*, once that has passed its trial/)
     }
     assert.equal((await fleet.sign('unhold', 'till-1')).code, 0)
     await fleet.untilServes(fleet.tills[0]!, 2)

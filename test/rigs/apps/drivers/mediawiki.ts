@@ -66,7 +66,7 @@ export const MEDIAWIKI_KEYS = {
   command: 'sh start.sh',
   migrate: 'sh migrate.sh',
   data: ['data/'],
-  scratchTables: ['objectcache', 'l10n_cache', 'module_deps']
+  scratchTables: ['objectcache', 'l10n_cache', 'module_deps', 'job']
 }
 
 const SETTINGS = `<?php

@@ -68,6 +68,7 @@ describe('a Node.js application with a native package', function () {
     await site.edit('notes/server.js', '(cbor, author) VALUES (?, 7)', '(cbor) VALUES (?)')
     await writeFile(site.at('notes/migrate.js'), MIGRATION)
     await appendFile(site.at('notes/upstart-service.yaml'), 'migrate: node migrate.js\n')
+    execFileSync('git', ['add', 'migrate.js'], { cwd: site.at('notes') })
     const questions: string[] = []
     site.ask = async (question) => ['lose data', 'yes'][questions.push(question) - 1]
     const acknowledged = ports.map((port) => [`port-${port}`])
