@@ -98,7 +98,9 @@ export class PauseRuns {
       ...(parent === undefined
         ? { parents: [] }
         : { parents: [this.#upgrades.get(parent)!.envelope], files: [this.#pathOf(parent)] }),
-      signers: release.slice(0, 2)
+      signers: release.slice(0, 2),
+      // As `upstart pack` does. Only then does the bundle tell the peer that a form has checked the entries.
+      isRehearsed: true
     })
     this.#upgrades.set(name, await openUpgradeFile(out))
   }
