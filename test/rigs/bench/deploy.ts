@@ -113,7 +113,7 @@ async function measureReleases(directory: string): Promise<string> {
     ['large against tiny, with the defaults', time(rehearsed.large) / time(rehearsed.tiny), 2],
     ['the same without a rehearsal', time(bare.large) / time(bare.tiny), 2],
     ['the same from a fresh checkout', time(bare.fresh) / time(bare.tiny), freshLimit],
-    ['tiny without a rehearsal, against rsync and a restart', time(bare.tiny) / time(bare.plain), 12],
+    ['tiny without a rehearsal, against rsync and a restart', time(bare.tiny) / time(bare.plain), 8],
     ['memory of deploy, large against tiny', memory, 2],
     [`the peer's disk after ${large.releases} releases, against the application`, disk.peer / disk.application, 3.5]
   ]
