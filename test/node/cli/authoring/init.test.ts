@@ -11,7 +11,7 @@ import { typeErrors } from '../../../../node/authoring/types/type-errors.ts'
 import { ENTRY_FILES } from '../../../../node/base/types/own-package.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
 import { envelopeOf } from '../../library/forms/packed-versions.ts'
-import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
+import { ADDRESS, concernOf, FakeFleet } from '../fake-fleet.ts'
 import { type Ended, inProcess } from '../in-process.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../../..')
@@ -281,7 +281,9 @@ export default ({ to, future, new: next }: TransformContext): void => {
         ]
         fleet.status = {
           ...before,
-          log: [{ ...one, hash: first!, aborted: false, standing: 'faulty' }],
+          log: [{ ...one, hash: first!, aborted: false }],
+          // The fake fleet draws its own conclusions from a status that has none.
+          concerns: [concernOf({ kind: 'version', grade: 'bad', text: what, fix: 'correct it' })],
           health: versions(more),
           peers
         }
