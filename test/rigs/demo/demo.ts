@@ -178,8 +178,20 @@ export class Demonstration {
       ...{ daemons: this.daemons, directory, random: new Generator(chaos.seed), faults: KILLS, most: chaos.mostKills },
       say: (line) => this.#show(line)
     })
-    await faults.run(Math.ceil(this.#init.peers / 2), () => audit.seen.every(runs(2)))
+    const isOver = (): boolean => audit.seen.every(runs(2))
+    await Promise.all([faults.run(Math.ceil(this.#init.peers / 2), isOver), this.#retryFailures(audit, isOver)])
     return { seed: chaos.seed, kills: faults.happened }
+  }
+
+  /** A rehearsal whose process was killed has compared nothing, so its peer waits for the operator. */
+  async #retryFailures(audit: Audit, isOver: () => boolean): Promise<void> {
+    while (!isOver()) {
+      await pause(CALM_MS)
+      if (!audit.seen.some(({ object }) => object?.failed.some(({ version }) => version === 2))) continue
+      // Any of the peers may be down.
+      const [first, ...others] = this.daemons.all.map(({ addresses }) => addresses[0]!)
+      await this.operator.state(first!, 'retry', '2', ...others.flatMap((other) => ['--peer', other]))
+    }
   }
 
   /** @param prompt for a pipe; the picture on a terminal has its own */
