@@ -1,9 +1,8 @@
 /** Compares the files that are neither databases nor JSON: by their values if a line is a record, and otherwise by their words. */
 import { fstatSync, readFileSync, statSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
-import { parse } from 'csv-parse/sync'
+import { CsvError, parse } from 'csv-parse/sync'
 import { getOrInsert } from '../../../../src/caches.ts'
-
 import { formatCount } from '../../../../src/format.ts'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { PartsHash, partsOf, readPart, sha256OfFile } from '../../../base/files/file-contents.ts'
@@ -69,7 +68,7 @@ class Contents {
 
 /** The first line usually names the columns. It is left out, because a rename is no loss. */
 function readTable(text: string, contents: Contents): void {
-  const lenient = { relaxColumnCount: true, relaxQuotes: true, skipRecordsWithError: true, trim: true }
+  const lenient = { relaxColumnCount: true, relaxQuotes: true, trim: true }
   const breaks = { delimiter: [',', ';', '\t'], recordDelimiter: ['\r\n', '\n', '\r'] }
   let fields: Cell[0][] | undefined
   const onRecord = (cells: string[]): null => {
@@ -122,6 +121,16 @@ export function describeLostContents(was: string, now: string): string | undefin
   if (hasOnlyGrown(was, now)) return undefined
   if ([was, now].some((path) => statSync(path).size > MAX_PARSED_BYTES))
     return 'was overwritten, and is too large to be searched for its former contents'
+  try {
+    return compareContents(was, now)
+  } catch (error) {
+    // An unclosed quotation mark hides all later records, which may be the ones that are lost.
+    if (error instanceof CsvError) return 'was overwritten, and cannot be read as a table'
+    throw error
+  }
+}
+
+function compareContents(was: string, now: string): string | undefined {
   const before = readContents(was)
   const after = readContents(now)
   const lost = countMissing(before.values, after.values)
