@@ -9,20 +9,26 @@ import { applyDeclarations, type Finding, mergeFindings, type OwnChange, worstFi
 import { OutcomeMask } from './outcome-mask.ts'
 import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
 import { Inspector, type InspectorInit } from './state/inspector.ts'
-import { confirmLosses, excuseDeclaredGap, findUnexplained } from './state/losses.ts'
+import { combineLosses, confirmLosses, excuseDeclaredGap, findUnexplained } from './state/losses.ts'
 import type { RealOutcome, RealReading, StatePair } from './state/real-changes.ts'
 
 const AT_LIMIT: Why = { cause: 'time', reason: 'the comparison reached its time limit' }
+const NO_REVERT = 'the migration has also left new files, so "revert" may only bring back an outdated copy'
 const NOTHING: RealOutcome = { findings: [], compared: [], gaps: [], totals: { rows: 0, entries: 0, files: 0 } }
 
 const explainFailure = (error: unknown): Why => ({ cause: explainError(error).cause, reason: 'the comparison failed' })
+
+const countHalting = (findings: readonly Finding[]): number => findings.filter(({ halts }) => halts).length
+
+const isFlawless = ({ findings, gaps }: Outcome): boolean =>
+  countHalting(findings) === 0 && gaps.every(({ cause }) => cause === 'scope')
 
 export interface ComparisonPlan extends Pick<InspectorInit, 'host'> {
   /** The directories of both attempts. They are only read, and no process may write to them during a comparison. */
   states: StatePair
   /** An empty directory for copies. The caller deletes it. */
   work: string
-  /** A release from a service file converts its data in place, so its values are compared. Other data is counted. */
+  /** A release from a service file converts its data in place, so its values are compared. Other data may have a new format. */
   declared: RehearsalSettings
   /** Whether the version has a form, which checks each entry itself. @default false */
   isConverted?: boolean | undefined
@@ -39,7 +45,7 @@ export interface ComparisonOptions {
   ownChanges?: readonly OwnChange[] | undefined
   /**
    * Runs the reverse migration from the new state into a directory below `work`, and returns that directory. It is called only if
-   * something seems to be lost. What it restores is no loss. It returns undefined if the version has no reverse migration.
+   * some of the old data is no longer as it was. What it restores is no loss. It returns undefined if the version has no reverse migration.
    * @default the version has none
    */
   roundTrip?: (() => Promise<string | undefined>) | undefined
@@ -86,8 +92,8 @@ export class RealComparison implements AsyncDisposable {
     this.#failure = null
     try {
       this.#observed = await this.#inspector.runUntil(signal, 'compareReal', states, reading)
-      const mayBeRestored = this.#listLosses().some(({ kind }) => kind !== 'constraint')
-      if (mayBeRestored && roundTrip !== undefined) await this.#tryRoundTrip(signal, roundTrip)
+      if (this.#observed.isKept === false) await this.#judgeConverted(signal, roundTrip)
+      else if (data !== undefined) await this.#excuseReverted(signal, roundTrip)
     } catch (error) {
       this.#observed = { ...NOTHING, gaps: [{ ...ALL_DATA, ...(signal.aborted ? AT_LIMIT : explainFailure(error)) }] }
       if (!signal.aborted) this.#failure = { step: 'comparison of the data', reason: errorMessage(error), said: [] }
@@ -121,20 +127,44 @@ export class RealComparison implements AsyncDisposable {
     return this.#inspector[Symbol.asyncDispose]()
   }
 
-  async #tryRoundTrip(signal: AbortSignal, roundTrip: () => Promise<string | undefined>): Promise<void> {
+  /** The values of a hand-written migration cannot be compared with the old ones, but those that its reverse gives back can. */
+  async #judgeConverted(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<void> {
+    const restored = await this.#compareRestored(signal, roundTrip)
+    const constraints = this.#observed.findings.filter(({ kind }) => kind === 'constraint')
+    if (restored !== undefined && isFlawless(restored)) {
+      this.#observed = { ...this.#observed, findings: constraints, gaps: restored.gaps }
+      return
+    }
+    // Counting takes as long as the migration, so it waits until something seems to be lost.
+    const counted = await this.#inspector.runUntil(signal, 'countReal', this.#plan.states)
+    this.#observed = restored ? { ...counted, findings: combineLosses(counted.findings, restored) } : counted
+  }
+
+  async #excuseReverted(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<void> {
+    if (this.#listLosses().every(({ kind }) => kind === 'constraint')) return
+    const restored = await this.#compareRestored(signal, roundTrip)
+    if (restored === undefined) return
+    const { findings } = this.#observed
+    // What only the rollback would lose is a matter for the rehearsal.
+    const confirmed = confirmLosses(findings, restored)
+    const isExcusing = countHalting(confirmed) < countHalting(findings)
+    const isDoubtful = isExcusing && (await this.#inspector.runUntil(signal, 'mayHaveCopy', this.#plan.states))
+    const doubted = findings.map((one) => (one.halts ? { cause: NO_REVERT, ...one } : one))
+    this.#observed = { ...this.#observed, findings: isDoubtful ? doubted : confirmed }
+  }
+
+  /** Compares the old data with what the reverse migration makes of the new data. Returns undefined if it has none, or has failed. */
+  async #compareRestored(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<Outcome | undefined> {
     let directory: string | undefined
     try {
-      directory = await roundTrip()
+      directory = await roundTrip?.()
     } catch (error) {
       signal.throwIfAborted()
       // Nothing has shown that the data can be restored, so the losses stand.
       this.#failure = { step: 'reverse migration', reason: errorMessage(error), said: [] }
     }
-    if (directory === undefined) return
-    const restored: Outcome = await this.#inspector.runUntil(signal, 'compareRestored', this.#plan.states, directory)
-    // What only the rollback would lose is a matter for the rehearsal.
-    const findings = confirmLosses(this.#observed.findings, restored)
-    this.#observed = { ...this.#observed, findings }
+    if (directory === undefined) return undefined
+    return await this.#inspector.runUntil(signal, 'compareRestored', this.#plan.states, directory)
   }
 
   #judge(): Finding[] {

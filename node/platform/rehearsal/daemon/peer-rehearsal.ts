@@ -341,7 +341,9 @@ export async function reverseOnPeer(
   migrated: string
 ): Promise<string | undefined> {
   const { object, peer, group, host, settings, signal } = init
-  const { rollback } = await planVersions(init, join(host.directory, ROLLBACK))
+  const { rollback, isCorrected } = await planVersions(init, join(host.directory, ROLLBACK))
+  // The rollback of a corrected class gives back the format from before the faulty version, so every entry would differ.
+  if (isCorrected === true && settings.release === undefined) return undefined
   // Without `revert`, the rollback of a release only installs the earlier code.
   if (rollback?.migration?.module == null || decodeModule(rollback.migration.module).role === 'restore')
     return undefined

@@ -1,6 +1,6 @@
 /** Compares the files of two states, other than their SQLite databases. */
 import { readFileSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, parse } from 'node:path'
 import { getOrInsert } from '../../../../src/caches.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
@@ -43,6 +43,19 @@ function indexNewFiles(before: Inventory, after: Inventory): (file: string) => s
   }
 }
 
+/** What identifies a file among others, wherever it is: the numbers in its name, or else that name without its extension. */
+const identify = (file: string): string =>
+  parse(file)
+    .name.match(/[1-9]\d*/g)
+    ?.join() ?? parse(file).name
+
+/** Returns a function that says whether the contents of a file have moved only to the names of other files that are gone. */
+function indexMixUps(before: Inventory, after: Inventory): (file: string, copies: readonly string[]) => boolean {
+  const kept = new Set(after.files)
+  const vacated = new Set(before.files.filter((file) => !kept.has(file)).map(identify))
+  return (file, copies) => copies.map(identify).every((name) => name !== identify(file) && vacated.has(name))
+}
+
 /** A service adds to its logs at every start, and they may be large, so only their sizes count. A rotation explains any loss. */
 function compareLogs(tally: Tally, before: Inventory, after: Inventory): void {
   const written = after.logs.filter((file) => ![0, sizeOf(before, file)].includes(sizeOf(after, file)))
@@ -61,6 +74,12 @@ function compareLogs(tally: Tally, before: Inventory, after: Inventory): void {
 export function compareFiles(before: Inventory, after: Inventory, level: 'all' | 'losses' | 'emptied'): Outcome {
   const tally = new Tally(before, 'file')
   const listCopies = level === 'all' ? (): string[] => [] : indexNewFiles(before, after)
+  const isMixedUp = indexMixUps(before, after)
+  const compareMoved = (file: string): void => {
+    const copies = listCopies(file)
+    if (copies.length === 0) tally.addFile('gone', file, 'is missing')
+    else if (isMixedUp(file, copies)) tally.addFile('overwritten', file, `has got the name of another, ${copies[0]}`)
+  }
   const compareFile = (file: string): void => {
     const was = pathOf(before, file)
     const now = pathOf(after, file)
@@ -68,7 +87,7 @@ export function compareFiles(before: Inventory, after: Inventory, level: 'all' |
     const isRotated = (): boolean => listCopies(file).some((one) => withoutRotation(one) === withoutRotation(file))
     if (size !== undefined && isEmptied(was, now)) return isRotated() ? undefined : tally.addEmptied(file)
     if (level === 'emptied') return
-    if (size === undefined) return listCopies(file).length > 0 ? undefined : tally.addFile('gone', file, 'is missing')
+    if (size === undefined) return compareMoved(file)
     const areJournalsSame = hasSameJournals(was, now)
     if (areJournalsSame && size === sizeOf(before, file) && sha256OfFile(was) === sha256OfFile(now)) return
     const paths = hasRecords(file) ? undefined : compareJsonFiles(was, now, level === 'losses')

@@ -19,11 +19,13 @@ import {
   rowsOf
 } from './inventory.ts'
 import { keepsJson } from './json-files.ts'
-import { judgeChange, judgeConstraints } from './loss-table.ts'
+import { isRaisedVersion, judgeChange, judgeConstraints } from './loss-table.ts'
 import { type Columns, findNamesakes, findRenames, isBlank, isSameName } from './renames.ts'
 
 /** Each further column would take another pass over the table. */
 const COLUMNS_WITH_EXAMPLES = 5
+/** The name of a setting is in the first column, or follows an id. */
+const NAMING_COLUMNS = 2
 
 /** A table in the schema `main` of a connection, and its successor in the schema `back`. */
 interface TablePair {
@@ -68,8 +70,17 @@ function compareByKey({ database, table, back, columns, onlyLosses }: TablePair,
     return found === undefined ? 'NULL' : `y.${quoted(found)}`
   }
   const isLost = `${now(key[0]!)} IS NULL`
+  const hasOneRow =
+    queryCounts(database, ['count(*)'], `FROM (SELECT 1 FROM main.${quoted(table.name)} NOT INDEXED LIMIT 2)`)[0] === 1
+  // A version is named by its column if that has a single value, or else by another value of its row in a table of settings.
+  const namesOf = (column: string): string[] => [
+    ...(hasOneRow ? [`'${column.replaceAll("'", "''")}'`] : []),
+    ...table.columns.slice(0, NAMING_COLUMNS).map(was)
+  ]
+  const isVersion = (column: string): string =>
+    onlyLosses ? `raised(${was(column)}, ${now(column)}, ${namesOf(column).join()})` : '0'
   const differs = (column: string): string =>
-    `CASE WHEN ${isLost} THEN 0 ELSE ${describeDifference(was(column), now(column), onlyLosses)} END`
+    `CASE WHEN ${isLost} OR NOT ${describeDifference(was(column), now(column), onlyLosses)} THEN 0 ELSE NOT ${isVersion(column)} END`
   const on = key.map((column) => `${now(column)} = +${was(column)}`).join(' AND ')
   const from = `FROM ${rowsOf('main', table, 'x')} LEFT JOIN back.${quoted(back.name)} y ON ${on}`
   const exactly = (side: typeof was): string => table.columns.map((one) => `+${side(one)} COLLATE BINARY`).join()
@@ -171,6 +182,9 @@ function compareDatabase(file: string, before: Inventory, after: Inventory, only
   const open = (other: string): DatabaseSync => {
     const database = stack.use(openCopy(before.locate(join(objectFiles(before.directory), file))))
     database.function('equivalent', { useBigIntArguments: true }, (a, b) => Number(isEquivalent(a, b, onlyLosses)))
+    database.function('raised', { varargs: true, useBigIntArguments: true }, (was, now, ...names) =>
+      Number(names.some((name) => isRaisedVersion(name, was, now)))
+    )
     database.function('computed', (value) => Number(isComputed(value)))
     database.function('rounded', (value) => withoutRoundingError(value))
     database.prepare('ATTACH ? AS back').run(after.locate(join(objectFiles(after.directory), other)))

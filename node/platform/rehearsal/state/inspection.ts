@@ -13,7 +13,7 @@ import type { Finding } from '../findings.ts'
 import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
 import { type Inventory, listUnmatched, type Reading, takeInventory } from './inventory.ts'
-import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
+import { compareConverted, compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import {
   RealChanges,
   type RealOutcome,
@@ -67,7 +67,7 @@ const INSPECTIONS = {
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
     const before = inventoryOf(snapshot, reading)
     const after = takeInventory(upgraded, reading)
-    const { findings, gaps } = compareCounts(before, after)
+    const { findings, gaps } = (reading.data === undefined ? compareConverted : compareCounts)(before, after)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(
       (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
@@ -89,8 +89,11 @@ const INSPECTIONS = {
     const changes = new RealChanges(states, { ...reading, written })
     const isRelease = reading.data !== undefined
     comparisons.set(states.before, { changes, isRelease })
-    return changes.compare(isRelease ? 'losses' : 'counts')
+    if (isRelease) return changes.compare('losses')
+    return changes.compare(reading.entries === 'migrated' ? 'survey' : 'counts')
   },
+  countReal: (states: StatePair): RealOutcome => comparisonOf(states).changes.compare('counts'),
+  mayHaveCopy: (states: StatePair): boolean => comparisonOf(states).changes.mayHaveCopy(),
   compareRestored(states: StatePair, restored: string): RealOutcome {
     const { changes, isRelease } = comparisonOf(states)
     return changes.withOther(restored).compare(isRelease ? 'losses' : 'values')

@@ -21,7 +21,7 @@ import { ALL_DATA, explainError, placeOf, type Why } from '../coverage.ts'
 import { isDeclared, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
 import { fieldPath, groupOf, isRecord, prefixOf, ROOT } from '../responses/fields.ts'
-import { readSegmentNumber } from './segment-files.ts'
+import { isSegment } from './segment-files.ts'
 
 export interface Collection {
   name: string
@@ -368,6 +368,10 @@ function isMessageLog(root: string, file: string): boolean {
   return !start.includes(0) || start.every((byte) => byte === 0)
 }
 
+/** Whether any run of a service may create or delete a file of this name. */
+export const isByproduct = (file: string): boolean =>
+  [JOURNAL, LOG, STAMP, CACHE].some((pattern) => pattern.test(`/${file}`))
+
 /** What a version lists as `data` is data whatever its name, except for stamps, and for a cache directory below an entry. */
 function isDisposable(file: string, { size }: Stats, { data }: Reading): boolean {
   if (data === undefined) return JOURNAL.test(file) || DISPOSABLE.test(file)
@@ -392,7 +396,7 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
     const isShipped = Object.hasOwn(shipped, file)
     if (JOURNAL.test(file) && selection.listed.files.has(file.replace(JOURNAL, ''))) return
     if (isDisposable(file, status, reading)) return isShipped ? undefined : skip(file, TRANSIENT)
-    if (reading.data !== undefined && readSegmentNumber(file) !== undefined) {
+    if (reading.data !== undefined && isSegment(file, selection.listed.files)) {
       if (selection.isTouched(file)) skip(file, OTHER_ENGINE)
       return void sorted.segments.push(file)
     }

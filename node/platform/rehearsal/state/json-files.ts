@@ -9,6 +9,7 @@ import { withoutId } from '../../../../src/overlay/protocol/route-window.ts'
 import { readFully } from '../../../base/files/file-contents.ts'
 import { changedPaths, isRecord, parseJson, ROOT, roundedKey, scalarKey } from '../responses/fields.ts'
 import { isComputed } from '../responses/numbers.ts'
+import { isRaisedVersion } from './loss-table.ts'
 
 const CHUNK_BYTES = 64 * 1024
 /** A file with more paths than this uses ids as keys. The remaining paths share one checksum. */
@@ -169,13 +170,26 @@ export function keepsJson(was: unknown, now: unknown): boolean {
   return found === was.length
 }
 
+/** Like `keepsJson`, but a migration often moves the whole value under a key, next to a version number. */
+export function holdsJson(was: unknown, now: unknown): boolean {
+  if (keepsJson(was, now)) return true
+  return isRecord(now) && !Array.isArray(now) && Object.values(now).some((one) => keepsJson(was, one))
+}
+
+/** The version of a file's format is at its top or in its metadata. Any other version belongs to a record. */
+function withoutRaisedVersion(was: unknown, now: unknown): unknown {
+  if (!isRecord(was) || Array.isArray(was) || !isRecord(now)) return was
+  const fields = Object.entries(was).filter(([key, value]) => !isRaisedVersion(key, value, now[key]))
+  return Object.fromEntries(
+    fields.map(([key, value]) => [key, /^_*meta/i.test(key) ? withoutRaisedVersion(value, now[key]) : value])
+  )
+}
+
 function hasOnlyGrown(before: string, after: string): boolean {
   if ([before, after].some((path) => statSync(path).size > MAX_PARSED_BYTES)) return false
   // Replacement characters would make different letters look equal.
   const [was, now] = [before, after].map((path) => parseJson(readFileSync(path, 'latin1')))
-  // A migration often moves the whole contents under a key, next to a version number.
-  const places = [now, ...(isRecord(now) && !Array.isArray(now) ? Object.values(now) : [])]
-  return was !== undefined && places.some((one) => keepsJson(was, one))
+  return was !== undefined && holdsJson(withoutRaisedVersion(was, now), now)
 }
 
 /**

@@ -9,6 +9,7 @@ const VERDICTS = {
   gone: { kind: 'lost', halts: true },
   /** A value is missing, blank or different, or a file lacks some of its contents. */
   overwritten: { kind: 'changed', halts: true },
+  truncated: { kind: 'changed', halts: true, cause: 'the end of the value is missing' },
   /** A table accepts duplicates that its primary key or a UNIQUE constraint used to reject. */
   unconstrained: { kind: 'constraint', halts: true },
   'constraint replaced': { kind: 'constraint', halts: false, excuse: 'a new constraint seems to replace it' },
@@ -35,6 +36,18 @@ const BOOKKEEPING = [
 
 export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject'>): boolean =>
   unit === 'row' && BOOKKEEPING.some((one) => one.test(subject))
+
+const VERSION_NAME = /^_*((schema|db|data|database|format|app)[_ .-]?)?version$/i
+
+/** An application without a migration tool notes the version of its format somewhere in its data, and raises it. */
+export function isRaisedVersion(name: unknown, was: unknown, now: unknown): boolean {
+  if (!VERSION_NAME.test(String(name))) return false
+  const [earlier, later] = [was, now].map(String) as [string, string]
+  return (
+    [earlier, later].every((one) => /^v?\d[\d.]*$/.test(one)) &&
+    later.localeCompare(earlier, 'en', { numeric: true }) > 0
+  )
+}
 
 export type Observed = Pick<Finding, 'subject' | 'unit' | 'count' | 'of'> &
   Partial<Pick<Finding, 'after' | 'fields' | 'examples'>>

@@ -2,22 +2,18 @@
  * Finds data that an upgrade loses. The rehearsal does not know how the new version stores its data, so after the upgrade it can
  * only count. After the rollback, the state has its original format again, and every value is compared.
  */
-import { join } from 'node:path'
-import { keyOf } from '../../../../src/spec/model/deep-equality.ts'
 import type { Declared } from '../../../../src/upgrade/rehearsal-settings.ts'
-import { decodeStored } from '../../../base/encoding/value-codec.ts'
-import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
-import { explainError, isObstacle, nameOf, type Outcome, placeOf, placesOf, type Why } from '../coverage.ts'
+import { isObstacle, joinOutcomes, nameOf, type Outcome, placeOf, placesOf, type Why } from '../coverage.ts'
 import { type Finding, isDeclared, type OwnChange, splitByFile, type Unit, withoutFiles } from '../findings.ts'
 import type { CollectionCounts, Gap } from '../report.ts'
-import { changedPaths, namedPaths, prefixOf, shortened } from '../responses/fields.ts'
+import { namedPaths } from '../responses/fields.ts'
+import { compareEntries } from './compared-entries.ts'
 import { compareFiles } from './compared-files.ts'
 import { compareTables, findSuccessor } from './compared-tables.ts'
-import { type Collection, findUnread, type Inventory, openCopy, ownEntries, REPLICATED } from './inventory.ts'
+import { type Collection, findUnread, type Inventory } from './inventory.ts'
 import { judgeChange, judgeConstraints } from './loss-table.ts'
-import { Tally } from './tally.ts'
+import { findTruncated } from './truncated-values.ts'
 
-const REWRITTEN: Why = { cause: 'scope', reason: 'a replicated class rewrites its entries, so they are only counted' }
 const VARIES: Why = { cause: 'varies', reason: 'the old version changes this data by merely running' }
 
 const keyOfCollection = ({ name, unit }: Collection): string => `${unit} ${name}`
@@ -52,6 +48,14 @@ export function compareCounts(before: Inventory, after: Inventory): Pick<Outcome
   return { findings, gaps: [...before.gaps, ...unread, ...emptied.gaps] }
 }
 
+/** Finds what is certainly lost in a migration that may have changed the format of the data. */
+export function compareConverted(before: Inventory, after: Inventory): Outcome {
+  const counted = compareCounts(before, after)
+  const truncated = findTruncated(before, after)
+  const findings = truncated.findings.filter((one) => !counted.findings.some((other) => isSameChange(one, other)))
+  return joinOutcomes([counted, { ...truncated, findings }])
+}
+
 /** Finds the collections that have shrunk in the upgrade, and the columns and fields that have fewer values. */
 function findShrunk(before: Inventory, after: Inventory): Finding[] {
   const was = byKey(before)
@@ -80,36 +84,6 @@ function findShrunk(before: Inventory, after: Inventory): Finding[] {
     if (emptied.some(({ length }) => length === 0)) return judgeChange('moved', observed)
     return emptied[0] ?? judgeChange('gone', observed)
   })
-}
-
-type EntryPair = { key: string; was: Uint8Array; now: Uint8Array | null }
-
-function compareEntry(tally: Tally, { key, was, now }: EntryPair): void {
-  if (now === null) tally.add('gone', prefixOf(key), () => `the entry ${shortened(key)} is missing`)
-  else if (key.startsWith(REPLICATED)) tally.skip(prefixOf(key), REWRITTEN)
-  else {
-    const values = [decodeStored(was), decodeStored(now)]
-    const paths = changedPaths(values[0], values[1], true)
-    const example = () => `${shortened(key)}: ${values.map((one) => shortened(keyOf(one))).join(' comes back as ')}`
-    if (paths.length > 0) tally.add('overwritten', prefixOf(key), example, paths)
-  }
-}
-
-function compareEntries(before: Inventory, after: Inventory): Outcome {
-  const tally = new Tally(before, 'entry')
-  const prefixes = before.collections.filter(({ unit }) => unit === 'entry')
-  if (prefixes.length === 0) return tally.outcome
-  const query = `SELECT x.key, x.value AS was, y.value AS now FROM main.entry x LEFT JOIN back.entry y USING (space, key)
-    WHERE ${ownEntries('x')} AND x.value IS NOT y.value`
-  try {
-    using database = openCopy(before.locate(join(before.directory, STATE_FILE)))
-    database.prepare('ATTACH ? AS back').run(after.locate(join(after.directory, STATE_FILE)))
-    for (const pair of database.prepare(query).iterate() as Iterable<EntryPair>)
-      tally.attempt(prefixOf(pair.key), () => compareEntry(tally, pair))
-  } catch (error) {
-    for (const { name } of prefixes) tally.skip(name, explainError(error))
-  }
-  return tally.outcome
 }
 
 const COMPARISONS = {

@@ -20,12 +20,15 @@ import { LARGE_DATABASE_BYTES, readJournalMode, readJournalState } from '../../.
 import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { WrittenPages } from '../../../base/sqlite/written-pages.ts'
+import { readRecord } from '../../../library/program/installation-record.ts'
 import { MIGRATION_RECORD, readMigration } from '../../applications/sandbox/application-record.ts'
-import { joinOutcomes, type Outcome } from '../coverage.ts'
+import { isObstacle, joinOutcomes, type Outcome } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
 import { groupOf } from '../responses/fields.ts'
+import { areEntriesKept } from './compared-entries.ts'
 import {
   type Inventory,
+  isByproduct,
   isDatabase,
   isFile,
   listData,
@@ -39,7 +42,7 @@ import {
   type Selection,
   takeInventory
 } from './inventory.ts'
-import { combineUnreverted, compareCounts, compareStates, STORED_UNITS } from './losses.ts'
+import { combineUnreverted, compareConverted, compareCounts, compareStates, STORED_UNITS } from './losses.ts'
 
 /** The directories of the state before a change, and of the state after it. */
 export interface StatePair {
@@ -57,12 +60,17 @@ export interface RealReading extends Reading {
   reserveBytes: number
 }
 
-/** `counts` is for another format. `losses` compares the values but allows renames, and `values` allows only additions. */
-export type Method = 'counts' | 'losses' | 'values'
+/**
+ * `counts` is for another format. `losses` compares the values but allows renames, and `values` allows only additions. `survey` is
+ * like `losses`, but only finds out whether anything has been converted.
+ */
+export type Method = 'counts' | 'losses' | 'values' | 'survey'
 
 export interface RealOutcome extends Outcome {
   /** The rows, entries and files that were read or found to be unchanged. */
   totals: Record<'rows' | 'entries' | 'files', number>
+  /** Whether a survey has seen every old value in the new data. */
+  isKept?: boolean
 }
 
 /** By the path of a database in the new state, the only pages of its main file that were written since it was copied. */
@@ -181,6 +189,20 @@ export class RealChanges {
   /** Returns a comparison of the old state with another one, in the files that differ here. */
   withOther(after: string): RealChanges {
     return new RealChanges({ ...this.#states, after }, this.#reading, this.#touched)
+  }
+
+  /**
+   * Whether the migration may have put a copy of the old data aside. A `revert` that brings such a copy back restores everything, but
+   * only by discarding all later writes. A file that replaces one that is gone is the data itself.
+   */
+  mayHaveCopy(): boolean {
+    const { before, after } = this.#listed
+    if ([...before.files.keys()].some((file) => !isByproduct(file) && !after.files.has(file))) return false
+    const was = objectFiles(this.#states.before)
+    const now = objectFiles(this.#states.after)
+    const shipped = readRecord(now).files
+    const isNew = (file: string): boolean => !Object.hasOwn(shipped, file) && !isFile(join(was, file))
+    return [...listData(now).files].some(([file, { size }]) => size > 0 && !isByproduct(file) && isNew(file))
   }
 
   /** Copies the old data that the findings are about. Returns a function that compares the copy with the old state. */
@@ -313,11 +335,15 @@ function listRanges(database: DatabaseSync, next: DatabaseSync, changed: Changed
   return ranges
 }
 
-function compareInventories(before: Inventory, after: Inventory, method: Method): Outcome {
-  if (method === 'counts') return { ...compareCounts(before, after), compared: [] }
-  const compared = joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, after, unit, method === 'losses')))
+function compareInventories(before: Inventory, after: Inventory, method: Method): Omit<RealOutcome, 'totals'> {
+  if (method === 'counts') return compareConverted(before, after)
+  const units = STORED_UNITS.filter((unit) => method !== 'survey' || unit !== 'entry')
+  const compared = joinOutcomes(units.map((unit) => compareStates(before, after, unit, method !== 'values')))
   if (method === 'values') return compared
   const counted = compareCounts(before, after)
   const findings = combineUnreverted(counted.findings, compared)
-  return { findings, compared: compared.compared, gaps: [...counted.gaps, ...compared.gaps] }
+  const outcome = { findings, compared: compared.compared, gaps: [...counted.gaps, ...compared.gaps] }
+  if (method === 'losses') return outcome
+  const isDoubtful = findings.some(({ halts }) => halts) || outcome.gaps.some(({ cause }) => isObstacle(cause))
+  return { ...outcome, isKept: !isDoubtful && areEntriesKept(before, after) }
 }

@@ -28,6 +28,7 @@ import {
 import type { RehearsalReport } from '../../../../node/platform/rehearsal/report.ts'
 import inspect from '../../../../node/platform/rehearsal/state/inspection.ts'
 import { objectFiles } from '../../../../node/platform/rehearsal/state/inventory.ts'
+import type { Value } from '../../../../src/versions/author-api.ts'
 
 const DATA = ['shop.db', 'other.db', 'uploads', 'orders', 'logs', 'docs', 'tmp/cache']
 const RELEASE = { data: DATA, scratchTables: ['cache'], strict: false, hasAdapter: false }
@@ -109,7 +110,7 @@ const rebuild = (table: string, columns: string): string =>
   `CREATE TABLE fresh (${columns}); INSERT INTO fresh SELECT * FROM ${table}; DROP TABLE ${table}; ALTER TABLE fresh RENAME TO ${table}`
 
 const store =
-  (entries: Record<string, number | string | null>): Step =>
+  (entries: Record<string, Value>): Step =>
   (_, state) => {
     using object = new ObjectState(state, { bulk: true })
     for (const key of ['loan/a', 'loan/b', 'all', 'debt/a', 'debt/b']) object.space('object').delete(key)
@@ -388,6 +389,34 @@ describe('L55: the comparison of real data', () => {
       assert.deepEqual(halting, ['changed:table:notes:text 2/2'])
     })
 
+    for (const copy of ['other.db', 'shop.db.bak', 'tmp/shop.sql'])
+      it(`does not trust one that may only bring back ${copy}`, async () => {
+        const migrate: Step = (path, state) => {
+          cpSync(path('shop.db'), path(copy))
+          apply(state, 'DELETE FROM notes')
+        }
+        const roundTrip = reverting((path) => renameSync(path(copy), path('shop.db')))
+        const { halting, findings } = await compare(migrate, { roundTrip })
+        assert.deepEqual(halting, ['lost:table:notes 2/2'])
+        assert.match(findings[0]!.cause!, /outdated copy/)
+      })
+
+    it('trusts one that turns a new file into the one that it has replaced, or that has only left a log', async () => {
+      const migrate: Step = (path) => {
+        writeFileSync(path('docs/diary.gz'), gzipSync(readFileSync(path('docs/diary.txt'))))
+        writeFileSync(path('migrate.log'), 'done')
+        rmSync(path('docs/diary.txt'))
+      }
+      const roundTrip = reverting(write('docs/diary.txt', FILES['docs/diary.txt']))
+      assert.deepEqual((await compare(migrate, { roundTrip })).halting, [])
+    })
+
+    it('finds the values that a hand-written migration has rounded in a table', async () => {
+      const roundTrip = reverting('UPDATE notes SET zip = 100 * zip')
+      const { halting } = await compare('UPDATE notes SET zip = zip / 100', { ...HAND_WRITTEN, roundTrip })
+      assert.deepEqual(halting, ['rollback-changed:table:notes:zip 1/2'])
+    })
+
     it('lets the loss stand if it fails', async () => {
       const { halting, upgrade } = await compare('DELETE FROM notes', { roundTrip: reverting('wrong') })
       assert.deepEqual([halting, upgrade.failure?.step], [['lost:table:notes 2/2'], 'reverse migration'])
@@ -400,9 +429,21 @@ describe('L55: the comparison of real data', () => {
 
     const served = store({ 'loan/a': 1, 'loan/b': 2 })
     for (const [what, migrated, restored, halting] of [
-      ['as many entries, without a round trip', { 'debt/a': 100, 'debt/b': 200 }, undefined, []],
+      ['values that are all kept, without a round trip', { 'loan/a': { cents: 1 }, 'loan/b': 2 }, undefined, []],
+      ['converted values that come back', { 'debt/a': 100, 'debt/b': 200 }, { 'loan/a': 1, 'loan/b': 2 }, []],
+      [
+        'as many entries, of which one comes back wrong',
+        { 'loan/a': 1, 'loan/b': 1 },
+        { 'loan/a': 1, 'loan/b': 1 },
+        ['rollback-changed:prefix:loan/ 1/2']
+      ],
       ['fewer entries that come back', { all: 12 }, { 'loan/a': 1, 'loan/b': 2 }, []],
-      ['fewer entries that come back wrong', { all: 12 }, { 'loan/a': 1, 'loan/b': 0 }, ['lost:prefix:loan/ 2/2']],
+      [
+        'fewer entries that come back wrong',
+        { all: 12 },
+        { 'loan/a': 1, 'loan/b': 0 },
+        ['lost:prefix:loan/ 2/2', 'rollback-changed:prefix:loan/ 1/2']
+      ],
       ['one entry fewer under a new prefix', { 'debt/a': 1 }, { 'loan/a': 1 }, ['lost:prefix:loan/ 1/2']],
       ['a blank that comes back', { 'debt/a': 1, 'debt/b': null }, { 'loan/a': 1, 'loan/b': 2 }, []],
       [
@@ -428,6 +469,79 @@ describe('L55: the comparison of real data', () => {
     const { halting } = await compare(migrate, HAND_WRITTEN)
     assert.deepEqual(halting, ['changed:table:notes:text 2/2', 'changed:uploads/ 1/2'])
   })
+
+  describe('without a reverse migration', () => {
+    const text = 'Dear Ann, the rent is due on Friday'
+    for (const [what, migrated, isLoss] of [
+      ['cuts a string short', { 'loan/a': { text: 'Dear Ann, the', at: 1 } }, true],
+      ['shortens a string that it renames', { 'loan/a': { body: 'Dear Ann, the…' } }, true],
+      ['splits a string', { 'loan/a': { greeting: 'Dear Ann', text: 'the rent is due on Friday' } }, false],
+      ['keeps a preview next to a string', { 'loan/a': { text: 'Dear Ann, the', whole: text } }, false],
+      ['moves a string to a new entry', { 'loan/a': { text: 'Dear Ann, the' }, 'debt/a': text }, false],
+      ['converts a string', { 'loan/a': { text: text.toUpperCase() } }, false]
+    ] as const)
+      it(`${isLoss ? 'halts' : 'passes'} a hand-written migration that ${what}`, async () => {
+        const { halting } = await compare(store(migrated), { ...HAND_WRITTEN, served: store({ 'loan/a': { text } }) })
+        assert.deepEqual(halting, isLoss ? ['changed:prefix:loan/:text 1/1'] : [])
+      })
+
+    it('halts one that cuts short a value in a table, one in a JSON file, and a plain file', async () => {
+      const fill =
+        (value: string): Step =>
+        (path, state) => {
+          apply(state, `UPDATE notes SET text = '${value}' WHERE id = 1`)
+          writeFileSync(path('uploads/a.json'), JSON.stringify({ total: value }))
+          writeFileSync(path('docs/diary.txt'), value)
+        }
+      const { halting } = await compare(fill(text.slice(0, 13)), { ...HAND_WRITTEN, served: fill(text) })
+      const places = halting.map((one) => one.split(' ')[0])
+      assert.deepEqual(
+        places.toSorted(),
+        ['changed:table:notes:text', 'changed:uploads/:total', 'changed:docs/'].toSorted()
+      )
+    })
+  })
+
+  const move =
+    (names: Record<string, string>): Step =>
+    (path) => {
+      for (const [from, to] of Object.entries(names)) renameSync(path(`uploads/${from}`), path(`orders/${to}`))
+    }
+  for (const [names, halting] of [
+    [{ '1.png': '2.png', '2.png': '1.png' }, ['changed:uploads/ 2/4']],
+    [{ '1.png': 'photo-002.png', '2.png': 'photo-001.png' }, ['changed:uploads/ 2/4']],
+    [{ '1.png': 'photo-001.png', '2.png': 'photo-002.png' }, []],
+    [{ '1.png': 'front.png', '2.png': 'back.png' }, []]
+  ] as const)
+    it(`${halting.length > 0 ? 'halts' : 'passes'} a move of 1.png and 2.png to ${Object.values(names)}`, async () => {
+      const served: Step = (path) => {
+        for (const name of Object.keys(names)) writeFileSync(path(`uploads/${name}`), `picture ${name}`)
+      }
+      assert.deepEqual((await compare(move(names), { served })).halting, halting)
+    })
+
+  it('does not take a numbered log for a file of a store', async () => {
+    const served: Step = (path) => {
+      for (const name of ['000123.log', '000124.log']) writeFileSync(path(`orders/${name}`), `paid ${name}`)
+    }
+    assert.deepEqual((await compare(remove('orders/000123.log'), { served })).halting, ['lost:orders/ 1/7'])
+  })
+
+  const SETTINGS =
+    "CREATE TABLE total (name TEXT PRIMARY KEY, text); INSERT INTO total VALUES ('schema_version', '9'), ('loan', '9')"
+  const ONE_VERSION = 'CREATE TABLE total (version); INSERT INTO total VALUES (1)'
+  const json = (value: unknown): Step => write('uploads/a.json', JSON.stringify(value))
+  for (const [what, served, migrate, isLoss] of [
+    ['in a table of settings', SETTINGS, "UPDATE total SET text = '10' WHERE name != 'loan'", false],
+    ['together with another setting', SETTINGS, "UPDATE total SET text = '10'", true],
+    ['in a table of its own', ONE_VERSION, 'UPDATE total SET version = 2', false],
+    ['in one of several rows', `${ONE_VERSION}, (2)`, 'UPDATE total SET version = 3 WHERE version = 1', true],
+    ['at the top of a JSON file', json({ version: 1, all: [1] }), json({ version: 2, all: [1, 2] }), false],
+    ['in a record of a JSON file', json([{ version: 1 }]), json([{ version: 2 }]), true]
+  ] as [string, Step, Step, boolean][])
+    it(`${isLoss ? 'halts for' : 'passes'} a version number that is raised ${what}`, async () => {
+      assert.equal((await compare(migrate, { served })).halting.length, Number(isLoss))
+    })
 
   it('leaves the entries to a form', async () => {
     const scenario = { ...HAND_WRITTEN, served: store({ 'loan/a': 1 }), isConverted: true }
