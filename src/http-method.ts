@@ -41,6 +41,17 @@ export const isFailureStatus = (status: number, failures?: readonly FailureStatu
 /** The name of the object property in which the author lists the HTTP statuses that count as failures. */
 export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')
 
+/** The name of the object's method that waits until its program has saved a `LastWrite`. */
+export const AWAIT_SAVE = Symbol.for('upstart-peer.await-save')
+/** The longest wait for a program that saves after it has responded. Peers of every release give a program 5 s to stop. */
+export const MAX_LATE_SAVE_MS = 3_000
+
+/** The last successful request whose method may write. Both are Unix times in milliseconds. */
+export interface LastWrite {
+  beganAt: number
+  endedAt: number
+}
+
 /** The name of the object property that holds the path of health checks, if the author has specified one. */
 export const HEALTH_PATH = Symbol.for('upstart-peer.health-path')
 export const DEFAULT_HEALTH_PATH = '/health'

@@ -96,7 +96,7 @@ export interface ObjectCommand extends TransformCommand {
   /**
    * How long to keep the service running after its last request, such as '2s'. Use it for a service that responds first, writes
    * on a timer, and does not flush on SIGTERM. The maximum is 3s. Clients wait this much longer during an upgrade.
-   * @default the service is stopped as soon as it is idle
+   * @default up to 3s, if no file has changed since the last request that may have written
    */
   writesWithin?: string
   /** The HTTP statuses that count as failed calls in guards, `status` and metrics, such as ['5xx', 429]. @default ['5xx'] */

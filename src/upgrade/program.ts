@@ -3,7 +3,7 @@
  * module for each program.
  */
 import { z } from 'zod'
-import { HTTP_METHOD } from '../http-method.ts'
+import { HTTP_METHOD, MAX_LATE_SAVE_MS } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { parseDuration } from '../schedule/duration.ts'
 import { MAX_PORT } from '../schedule/markers.ts'
@@ -16,11 +16,9 @@ import type { UnitProgram } from './unit-recipe.ts'
 
 const LISTEN = "expected 'socket', 'port' or a port number"
 
-/** The maximum for `writesWithin`. Peers of every release give a program 5 s to stop, and this time has to fit within that limit. */
-const MAX_LATE_MS = 3_000
 const LATE =
   "expected a duration of at most 3s, like '1500ms'; a service that delays its writes for longer must flush its data on SIGTERM"
-const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
+const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_SAVE_MS, LATE)
 
 const HEALTH_PATH = "expected a path without a query, like '/healthz'"
 const STATUS = "expected a status from 400 to 599, or '4xx' or '5xx'"

@@ -37,8 +37,6 @@ export async function serviceSources(service: RunningService, version: number): 
         command: ${literal(command)},${variables}${named}
         // These files are installed in the state directory. The service runs there, so everything that it writes is part of its state.
         directory: './${FILES}',
-        // If the service saves on a timer and not on SIGTERM, set the interval here. Otherwise its last writes are lost in each upgrade.
-        // writesWithin: '2s',
         listen: ${port},
         http: true
       }`

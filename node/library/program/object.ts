@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorCode, hasCode } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import {
+  AWAIT_SAVE,
   BAD_REQUEST,
   DEFAULT_HEALTH_PATH,
   FAILURE_STATUSES,
@@ -15,6 +16,7 @@ import {
   HEALTH_PATH,
   HEALTH_STATUS,
   HTTP_METHODS,
+  type LastWrite,
   PROGRAM_ADDRESS,
   START_EARLY,
   UNPACK_EARLY
@@ -31,6 +33,7 @@ import { checkEarly } from './early-check.ts'
 import { describeResponse, type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
 import { decodeBody, fromJson, toJson } from './json-values.ts'
+import { awaitLateSave } from './late-saves.ts'
 import { variablesWithNode } from './named-node.ts'
 import { OutgoingCalls } from './outgoing-calls.ts'
 import { endBy, hasOwnNetwork, type ProgramExit, ProgramProcess } from './process.ts'
@@ -212,6 +215,14 @@ class ProgramObject implements HostedObject {
       throw error
     })
     if (status >= 300) throw new Error(`the program responded to POST /start with ${describeResponse(status, body)}`)
+  }
+
+  async [AWAIT_SAVE](write: LastWrite): Promise<void> {
+    const { directory, application, writesWithin } = this.#program
+    const isStated = writesWithin !== undefined || application?.migrateOnce !== undefined
+    const paths = application?.data ?? ['.']
+    if (directory === undefined || isStated || paths.length === 0) return
+    await awaitLateSave(this.#context.directory, paths, write)
   }
 
   async stop(): Promise<void> {

@@ -5,7 +5,7 @@
 
 import type { Socket } from 'node:net'
 import type { Crash } from '../../../src/errors.ts'
-import type { FailureStatus } from '../../../src/http-method.ts'
+import type { FailureStatus, LastWrite } from '../../../src/http-method.ts'
 import type { ScheduleFacts, ScheduleResult } from '../../../src/schedule/custom-api.ts'
 import type {
   ApplicationDescription,
@@ -280,6 +280,8 @@ export interface ObjectProcess {
   readonly codeDirectory?: string | undefined
   /** Called after a client has requested the path of health checks, so that its line in the output is not taken for the peer's. */
   onClientProbe?(): void
+  /** Called for each successful HTTP request that may have written, so that a stop can wait until it is saved. */
+  onWrite?(write: LastWrite): void
   /**
    * Opens a connection for a `--proxy` client of this version (SPEC Y8). The connection leads either to the program or to the
    * object's process, where simulation objects translate the requests.

@@ -4,7 +4,14 @@ import type { Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { z } from 'zod'
 import { CallError } from '../../../src/errors.ts'
-import { BAD_REQUEST, DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../../src/http-method.ts'
+import {
+  BAD_REQUEST,
+  DEFAULT_HEALTH_PATH,
+  type FailureStatus,
+  HTTP_METHOD,
+  type LastWrite,
+  MAX_LATE_SAVE_MS
+} from '../../../src/http-method.ts'
 import { versionSchema } from '../../../src/names.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { Encoded } from '../../base/encoding/encoded-value.ts'
@@ -76,6 +83,7 @@ export class ChildObject implements ObjectProcess {
   rareChecks: RareChecks | undefined
   #serving = false
   #stopping = false
+  #lastWrite: LastWrite | undefined
   /** The pending responses to the calls that were sent during the stop. */
   readonly #offered = new Set<Promise<Encoded>>()
 
@@ -168,6 +176,10 @@ export class ChildObject implements ObjectProcess {
 
   onClientProbe(): void {
     this.#checks.onClientProbe()
+  }
+
+  onWrite(write: LastWrite): void {
+    this.#lastWrite = write
   }
 
   serve(): void {
@@ -296,10 +308,15 @@ export class ChildObject implements ObjectProcess {
     this.#stopping = true
     this.#refuseWaiting()
     const { conversation } = this.#hosted
-    const bound = boundMs + this.#settings.stopGraceMs + (this.application?.stopMs ?? 0)
+    const saveMs = this.#lastWrite === undefined ? 0 : MAX_LATE_SAVE_MS
+    const bound = boundMs + saveMs + this.#settings.stopGraceMs + (this.application?.stopMs ?? 0)
     const late = new Error(`it did not stop within ${exactDuration(bound)}`)
+    const stop = async (): Promise<unknown> => {
+      if (this.#lastWrite !== undefined) await conversation.request('await-save', this.#lastWrite)
+      return await conversation.request('stop', boundMs)
+    }
     try {
-      const stopped = await within(conversation.request('stop', boundMs), bound, () => late).finally(() => {
+      const stopped = await within(stop(), bound, () => late).finally(() => {
         this.#stopping = false
       })
       await this.#awaitRefusals()

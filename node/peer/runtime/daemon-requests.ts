@@ -2,9 +2,11 @@
  * Serves the daemon's requests in a hosted process (SPEC H4). The process runs one object, one transform function or one command,
  * inspects the states of a rehearsal, or test-imports one module.
  */
+
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
 import { CallError, Refusal } from '../../../src/errors.ts'
+import type { LastWrite } from '../../../src/http-method.ts'
 import type { ScheduleFacts } from '../../../src/schedule/custom-api.ts'
 import type { CallSource, GroupMember, Value } from '../../../src/versions/author-api.ts'
 import type { CallerSideLinks } from '../../../src/versions/caller-side-links.ts'
@@ -128,6 +130,7 @@ const handlers: Handlers = {
     begun: (ids) => conversation.notify('begun', ids),
     waiting: (ids) => conversation.notify('waiting', ids)
   }),
+  'await-save': ([write]: [LastWrite]) => runtime().awaitSave(write),
   'announce-drain': () => runtime().announceDrain(),
   simulate: ([link]: [LinkPlan]) => {
     modules.push(link)

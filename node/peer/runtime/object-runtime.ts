@@ -11,6 +11,7 @@ import { pathToFileURL } from 'node:url'
 import { cached } from '../../../src/caches.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import {
+  AWAIT_SAVE,
   FAILURE_STATUSES,
   type FailureStatus,
   FIRST_INSTALLATION,
@@ -18,6 +19,7 @@ import {
   HEALTH_PATH,
   HEALTH_STATUS,
   HTTP_METHOD,
+  type LastWrite,
   PROGRAM_ADDRESS,
   START_EARLY,
   UNPACK_EARLY
@@ -277,6 +279,10 @@ export class ObjectRuntime {
 
   get failureStatuses(): readonly FailureStatus[] | undefined {
     return (this.#object as { [FAILURE_STATUSES]?: FailureStatus[] } | undefined)?.[FAILURE_STATUSES]
+  }
+
+  async awaitSave(write: LastWrite): Promise<void> {
+    await (this.#object as { [AWAIT_SAVE]?(write: LastWrite): Promise<void> } | undefined)?.[AWAIT_SAVE]?.(write)
   }
 
   get healthPath(): string | undefined {

@@ -23,7 +23,7 @@ interface Served {
   readonly version: number
   readonly process?: Pick<
     ObjectProcess,
-    'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application' | 'maskSecrets'
+    'failureStatuses' | 'healthPath' | 'onClientProbe' | 'onWrite' | 'rareChecks' | 'application' | 'maskSecrets'
   >
 }
 
@@ -127,6 +127,8 @@ export class ServedCalls {
         totals.lastCallMs = now()
         const kind = http && kindOf(http, error, process)
         if (kind === 'probe') process?.onClientProbe?.()
+        if (http !== undefined && mayHaveWritten(http))
+          process?.onWrite?.({ beganAt: totals.lastCallMs - (durationMs ?? 0), endedAt: totals.lastCallMs })
         // A request that ends after the next version has started says nothing about that version.
         const latest = this.#latest.get(object)!
         if (latest.attempt === attempt) metrics.onCallEnded(object, attempt, error, durationMs, kind)
@@ -207,6 +209,9 @@ function kindOf(
   if (operation?.hasData === false) return 'rejected'
   return status >= 400 && status < 500 ? 'rejected' : 'accepted'
 }
+
+const mayHaveWritten = ({ method = 'GET', status = 500 }: HttpFacts): boolean =>
+  !isReadingMethod(method) && status < 400
 
 const hasHung = (error: unknown): boolean => error instanceof CallError && error.name === 'DeadlineExceeded'
 
