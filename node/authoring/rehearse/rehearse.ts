@@ -31,7 +31,7 @@ import { HOST_DEFAULTS } from '../../peer/processes/options.ts'
 import { ProcessHost } from '../../peer/processes/process-host.ts'
 import { residentBytesOf } from '../../peer/processes/resource-limits.ts'
 import { resolveSandbox } from '../../peer/processes/sandbox.ts'
-import { rehearseObject } from '../../platform/rehearsal/rehearsal.ts'
+import { BACKGROUND_MS, rehearseObject } from '../../platform/rehearsal/rehearsal.ts'
 import { emptyLeg } from '../../platform/rehearsal/report.ts'
 import { unpackRollback } from '../../platform/rehearsal/rollback.ts'
 import { readRehearsalSettings } from '../../platform/rehearsal/settings.ts'
@@ -301,6 +301,7 @@ class ObjectRehearsal {
     const back = await this.#planRollback(result)
     const settings = await readRehearsalSettings(await this.#path(this.#upgrade.content.bundle.sha256), className)
     const report = await rehearseObject({
+      backgroundMs: BACKGROUND_MS,
       ...{ host: this.#host, object, snapshot, work: await freshDirectory(this.#place, 'copies') },
       ...{ old: await this.#planOld([...reads, ...writes]), next, rollback: back?.plan },
       ...{ reads, writes, credentials: init.requests?.credentials },

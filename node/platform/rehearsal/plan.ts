@@ -40,6 +40,8 @@ export interface RehearsalPlan {
   scope: 'all' | 'data' | 'conversions'
   /** Whether the code runs without the network that it would have on a peer. Failures that this may explain do not halt. */
   isIsolated: boolean
+  /** How long an application with data runs after its first start, so that its background work shows. @default 0 */
+  backgroundMs?: number
   /** Whether the new version expects files in a volume that the old version has elsewhere. @default false */
   addsVolume?: boolean
   /**

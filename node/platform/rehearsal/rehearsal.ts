@@ -58,6 +58,8 @@ import { Steps, UNKNOWN_REVERT } from './steps.ts'
 
 /** The longest time for which the old version idles, so that its timers do what they may have done in the other versions. */
 const MAX_IDLE_MS = 5_000
+/** Many applications convert their data in the background, once they listen. No host can compare that on its real data. */
+export const BACKGROUND_MS = MAX_IDLE_MS
 
 const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the form' }
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }
@@ -305,7 +307,8 @@ class Rehearsal {
       if (!isKnown && !isMigrationOnly && data !== undefined) isWatched = await this.#watchStart(directory, data)
     }
     const stopped = async () => (isWatched ? await this.#judgeStart(directory) : undefined)
-    const run = { version, from, directory, migrated, stopped, isMigrationOnly }
+    const use = () => this.#idle(after === 'upgrade' ? this.#backgroundMs : 0)
+    const run = { version, from, directory, migrated, use, stopped, isMigrationOnly }
     const excuse = after === 'rollback' && this.#hasFailed('upgrade') ? NOT_STARTED : undefined
     const noData = await this.#steps.try(after, () => this.#stage.run({ ...run, leg: legs[after]! }), excuse)
     if (noData === undefined) return { directory, noData, noService }
@@ -313,6 +316,16 @@ class Rehearsal {
     const isFailedStart = noService === undefined && this.#hasFailed(after) && this.#stage.step !== MIGRATION
     if (isIsolated && isFailedStart) return await this.#migrate(after, from, noData)
     return { directory, noData, noService: noData }
+  }
+
+  get #backgroundMs(): number {
+    const hasData = (this.#reading.data?.length ?? 0) > 0
+    return hasData ? (this.#plan.backgroundMs ?? 0) : 0
+  }
+
+  async #idle(ms: number): Promise<void> {
+    const { signal } = this.#plan
+    if (ms > 0) await delay(ms, undefined, signal && { signal })
   }
 
   /** Many applications migrate their data when they start. Returns false if the data cannot be watched. */
@@ -375,17 +388,17 @@ class Rehearsal {
   }
 
   async #confirmLosses(): Promise<void> {
-    const { snapshot, old: version, signal } = this.#plan
+    const { snapshot, old: version } = this.#plan
     const { upgrade, rollback } = this.#steps.legs
     if (this.#control === 'none') return
     if (!this.#judgeLosses().findings.some(({ halts }) => halts) && this.#findRewrites().length === 0) return
-    const idleMs = Math.min(MAX_IDLE_MS, upgrade.startMs + (rollback?.startMs ?? 0))
+    const idleMs = this.#backgroundMs + Math.min(MAX_IDLE_MS, upgrade.startMs + (rollback?.startMs ?? 0))
     // An earlier run cannot have seen what has expired since.
     this.#control = 'due'
     // If this run fails, the losses stand.
     await this.#steps.tryOld(() =>
       this.#stage.withCopy(snapshot, async (directory) => {
-        await this.#stage.run({ version, directory, use: () => delay(idleMs, undefined, signal && { signal }) })
+        await this.#stage.run({ version, directory, use: () => this.#idle(idleMs) })
         this.#ownChanges.length = 0
         await this.#compareData(directory, this.#ownChanges)
       })

@@ -73,13 +73,6 @@ export interface Declined {
   reason: string
 }
 
-/** What the last rehearsal of an entry has observed on the state of an attempt. */
-export interface RehearsedStart {
-  entry: string
-  attempt: number
-  isDataUnchanged: boolean
-}
-
 export interface ObjectExtension extends ServingMoments, UpgradeMoments, StopMoments, DirectoryMoments {}
 
 interface ServingMoments {
@@ -94,7 +87,6 @@ interface ServingMoments {
    * waiting or is abandoned, and when the process gets another version number. It must undo `windDown`.
    */
   onServing(object: string, running: Running): void
-  onRehearsed(object: string, rehearsal: RehearsedStart): void
   /** The host has been repaired, so the object's earlier faults no longer count. */
   onRepaired(object: string): void
 }
@@ -186,12 +178,8 @@ export interface AttemptExtension {
   beforeCopy?(old: Running | undefined, future: readonly number[], interrupted: AbortSignal): Promise<void>
   /** Called during the downtime, before the transform function runs. Resolves with what a trial of that function has shown. */
   beforeTransform?(from: OldState): Promise<MigrateTrial | undefined>
-  /** The new state is complete, and nothing has started on it. @param process that of the new version, if it has been warmed */
-  afterTransform?(
-    from: OldState,
-    outcome: TransformProcess['outcome'],
-    process: ObjectProcess | undefined
-  ): Promise<void>
+  /** The new state is complete, and nothing has started on it. */
+  afterTransform?(from: OldState, outcome: TransformProcess['outcome']): Promise<void>
 }
 
 /** The directory of code that the attempts of a large object pass on to each other (SPEC Y43). */

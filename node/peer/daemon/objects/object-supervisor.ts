@@ -40,7 +40,6 @@ import type {
   DeletedFiles,
   ObjectExtension,
   OldState,
-  RehearsedStart,
   StopCause,
   Versions
 } from './extension.ts'
@@ -255,10 +254,6 @@ export class ObjectSupervisor {
 
   sampleOf(object: string): RequestSample {
     return this.#hosted(object).sample
-  }
-
-  onRehearsed(object: string, rehearsal: RehearsedStart): void {
-    this.#extension?.onRehearsed(object, rehearsal)
   }
 
   /** Called when the host has been repaired, so that the object's earlier faults no longer count. */

@@ -315,7 +315,7 @@ export class UpgradeAttempt {
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
       this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', trial)
     ])
-    await extension?.afterTransform?.(from, outcome, this.process)
+    await extension?.afterTransform?.(from, outcome)
   }
 
   async prove(versions: Versions): Promise<void> {

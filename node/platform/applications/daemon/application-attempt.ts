@@ -5,14 +5,9 @@ import type { MigrateTrial } from '../../../../src/versions/in-place-transform.t
 import { readDescription } from '../../../peer/bundles/description-file.ts'
 import type { Running } from '../../../peer/daemon/calls/object-service.ts'
 import type { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
-import type {
-  AttemptExtension,
-  BegunAttempt,
-  OldState,
-  RehearsedStart
-} from '../../../peer/daemon/objects/extension.ts'
+import type { AttemptExtension, BegunAttempt, OldState } from '../../../peer/daemon/objects/extension.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
-import type { ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../../peer/process-protocol/host.ts'
+import type { Outward, TransformPlan, TransformProcess } from '../../../peer/process-protocol/host.ts'
 import { AttemptTrial } from './attempt-trial.ts'
 import { Restore } from './restore.ts'
 
@@ -28,21 +23,18 @@ export interface ApplicationAttemptInit extends ObjectSite {
 
 /**
  * Belongs to one attempt of any object. Whether the attempt restores kept data is settled when it begins. The peer may delete the old
- * state after the commit only if this class has found that neither the migration nor the start can have lost any data (SPEC Y31).
+ * state after the commit only if the application has no data, because the new version may change that at any time (SPEC Y31).
  */
 export class ApplicationAttempt implements AttemptExtension {
   readonly #init: ApplicationAttemptInit
   readonly #attempt: BegunAttempt
-  readonly #findRehearsal: () => RehearsedStart | undefined
   readonly #trial: AttemptTrial
   readonly #restore: Restore | undefined
 
-  /** @param findRehearsal returns the last one on this peer. That of another peer says nothing about this peer's data. */
-  constructor(init: ApplicationAttemptInit, attempt: BegunAttempt, findRehearsal: () => RehearsedStart | undefined) {
+  constructor(init: ApplicationAttemptInit, attempt: BegunAttempt) {
     const { object, version, isRestart } = attempt
     this.#init = init
     this.#attempt = attempt
-    this.#findRehearsal = findRehearsal
     this.#trial = new AttemptTrial({
       countTasks: () => init.countTasks(object),
       tryMigrate: (from, signal) => this.#tryMigrate(from, signal)
@@ -104,29 +96,10 @@ export class ApplicationAttempt implements AttemptExtension {
     return await this.#trial.beforeTransform()
   }
 
-  async afterTransform(
-    from: OldState,
-    outcome: TransformProcess['outcome'],
-    process: ObjectProcess | undefined
-  ): Promise<void> {
+  async afterTransform(from: OldState, outcome: TransformProcess['outcome']): Promise<void> {
     const { previous, directories } = this.#init
-    if (this.#isLossless(from, outcome, process))
-      previous?.unmark(directories.pathOf(this.#attempt.object, from.attempt))
+    const hasNoData = outcome?.isStateless === true && !outcome.isDataChanged
+    if (hasNoData) previous?.unmark(directories.pathOf(this.#attempt.object, from.attempt))
     await this.#restore?.complete(from)
-  }
-
-  #isLossless(from: OldState, outcome: TransformProcess['outcome'], process: ObjectProcess | undefined): boolean {
-    if (outcome === undefined) return false
-    if (outcome.isDataChanged || outcome.replaced.length > 0) return false
-    return outcome.isStateless === true || this.#isStartHarmless(from, process)
-  }
-
-  /** Whether a rehearsal has observed that the start of the new version leaves this state's data unchanged. */
-  #isStartHarmless(from: OldState, process: ObjectProcess | undefined): boolean {
-    // No rehearsal has observed what a worker does to the data when it starts.
-    if (process === undefined || process.application?.workers !== undefined) return false
-    const rehearsal = this.#findRehearsal()
-    if (rehearsal?.isDataUnchanged !== true) return false
-    return rehearsal.attempt === from.attempt && rehearsal.entry === this.#target?.entry.hash
   }
 }

@@ -10,7 +10,6 @@ import type {
   Declined,
   ObjectExtension,
   OverlappingAttempt,
-  RehearsedStart,
   StopCause,
   Versions
 } from '../../../peer/daemon/objects/extension.ts'
@@ -43,8 +42,6 @@ export interface ApplicationExtensionInit extends ApplicationAttemptInit {
 export class ApplicationExtension implements ObjectExtension {
   readonly #init: ApplicationExtensionInit
   readonly #workers = new Map<string, Workers>()
-  /** This is not durable. After a restart of the peer, the state from before the release is merely kept without need. */
-  readonly #lastRehearsals = new Map<string, RehearsedStart>()
   readonly #overlapped: OverlappedDirectories
   readonly #overlaps: Overlaps
   #labels: ApplicationExtensionInit['labels']
@@ -98,16 +95,12 @@ export class ApplicationExtension implements ObjectExtension {
     this.workersOf(object).start(running)
   }
 
-  onRehearsed(object: string, rehearsal: RehearsedStart): void {
-    this.#lastRehearsals.set(object, rehearsal)
-  }
-
   onRepaired(object: string): void {
     this.#workers.get(object)?.onRepaired()
   }
 
   beginAttempt(attempt: BegunAttempt): AttemptExtension {
-    return new ApplicationAttempt(this.#init, attempt, () => this.#lastRehearsals.get(attempt.object))
+    return new ApplicationAttempt(this.#init, attempt)
   }
 
   beforeWarm({ object, attempt, version }: AttemptId, old: Running | undefined): Promise<void> {

@@ -79,13 +79,7 @@ export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder
   const versions = { old: current.version, next: entry.version }
   const openFleet = (signal: AbortSignal): FleetReader =>
     new FleetReader({ core, calls: peer.calls, object, versions, signal })
-  const rehearsed = await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts, openFleet })
-  objects.onRehearsed(object, {
-    entry: entry.hash,
-    attempt: running.attempt,
-    isDataUnchanged: rehearsed.isDataUnchanged
-  })
-  return rehearsed
+  return await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts, openFleet })
 }
 
 /** Reverses the migration of an attempt on a copy. @param migrated the directory of that attempt */
@@ -131,22 +125,13 @@ export async function rehearseHostedDatabase(
     return await addFiles(await rehearseDatabaseOnPeer({ ...init, from, oldVersion, snapshot }))
   }
   if (current === null) return await withoutReplay('this host runs no earlier version')
-  const { version, hash } = init.entry
+  const { version } = init.entry
   const isEarlier = current.version < version && core.log.at(current.version)?.hash === current.entry
   if (!isEarlier) return await withoutReplay('the version on this host does not precede the release')
   if (running === undefined) return await withoutReplay(NOT_SERVING, current.version)
   const serving = await describeServing(peer, object, running, true)
   const earlierStarts = findEarlierStarts(core, object, current.version, version)
-  const rehearsed = await rehearseDatabaseOnPeer({
-    ...init,
-    ...serving,
-    oldVersion: current.version,
-    hasFiles,
-    earlierStarts
-  })
-  const { isDataUnchanged } = rehearsed
-  if (hasFiles) objects.onRehearsed(object, { entry: hash, attempt: running.attempt, isDataUnchanged })
-  return rehearsed
+  return await rehearseDatabaseOnPeer({ ...init, ...serving, oldVersion: current.version, hasFiles, earlierStarts })
 }
 
 function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }: RehearsalOrder) {
