@@ -35,7 +35,8 @@ describe('the rehearsal of a database and of files on real peers', function () {
     database = live.create('CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)')
     const allowed = ['--allow', 'network']
     await fleet.start([allowed, allowed], { UPSTART_TEST_SPEED: '5' })
-    assert.equal((await deploy('channel')).code, 0)
+    const first = await deploy('channel')
+    assert.equal(first.code, 0, first.said)
     for (const { port } of fleet.tills) for (const method of ['POST', 'GET']) await ask(port, method, '/orders')
   })
   after(async () => {
@@ -47,7 +48,7 @@ describe('the rehearsal of a database and of files on real peers', function () {
   async function deploy(column: string, atStart = ''): Promise<{ code: number; said: string }> {
     const settings = [
       'name: Till\ncommand: node server.cjs\nhosts: each\ndata: [uploads/]\nmigrateOnce: sh migrate.sh',
-      `variables: { DATABASE_URL: ${JSON.stringify(live.urlOf(database))} }\nneeds: { network: true }`,
+      `variables: { DATABASE_URL: ${JSON.stringify(live.urlOf(database))} }\npublicVariables: [DATABASE_URL]\nneeds: { network: true }`,
       'database: { postgres: DATABASE_URL }\nschedule: { canary: { count: 2, soak: 1s } }\n'
     ]
     fleet.commitFiles(++release, {
