@@ -3,7 +3,16 @@
  * all comparing, and reads the values of a table only if the migration has touched that table.
  */
 import { type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
-import { type Change, isBookkeeping, judgeChange, judgeConstraints, type Observed } from '../state/loss-table.ts'
+import {
+  type Change,
+  isBookkeeping,
+  judgeChange,
+  judgeConstraints,
+  NAMING_COLUMNS,
+  type Observed,
+  VERSION_NAME,
+  VERSION_NUMBER
+} from '../state/loss-table.ts'
 import { titleOf } from './live-database.ts'
 import { identifier, literal, type Session } from './session.ts'
 import { listStamped } from './stamped-columns.ts'
@@ -78,6 +87,16 @@ function differs(old: Column, next: Column | undefined): string {
   return `(${hasValue(old)} AND (${kept.join(' OR ')}) IS NOT TRUE)`
 }
 
+/** The condition of `isRaisedVersion`. A version is named by its column if that has a single value, or else by its row. */
+function isRaised(old: Column, next: Column | undefined, { columns }: Table): string {
+  const named = columns.slice(0, NAMING_COLUMNS).map((one) => `${was(one)} ~* '${VERSION_NAME.source}'`)
+  if (VERSION_NAME.test(old.name)) named.push('(SELECT count(*) FROM pg_temp.was) = 1')
+  const values = [`${now(next)}::text`, was(old)]
+  const areNumbers = values.map((one) => `${one} ~ '${VERSION_NUMBER.source}'`).join(' AND ')
+  const isHigher = values.map((one) => `string_to_array(${one}, '.')::numeric[]`).join(' > ')
+  return `CASE WHEN (${['false', ...named].join(' OR ')}) AND ${areNumbers} THEN ${isHigher} ELSE false END`
+}
+
 /** A column of the same name is what the application reads, even if the old one still exists under another name. */
 function findColumn(old: Column, before: Table, after: Table): Column | undefined {
   const named = after.columns.find(({ name }) => name === old.name)
@@ -116,7 +135,8 @@ class TableComparison {
     const on = key.map(([old, next]) => formsOf(old, next)[0]!.join(' = ')).join(' AND ')
     const from = `FROM pg_temp.was x LEFT JOIN ${rowsOf(this.#after)} y ON ${on}`
     const isLost = 'y.tableoid IS NULL'
-    const isChanged = (old: Column, next: Column | undefined): string => `NOT ${isLost} AND ${differs(old, next)}`
+    const isChanged = (old: Column, next: Column | undefined): string =>
+      `NOT ${isLost} AND ${differs(old, next)} AND NOT ${isRaised(old, next, this.#before)}`
     await this.#findMoved((old, next) => `SELECT ${countOf(isChanged(old, next))} ${from}`)
     const pairs = [...this.#columns]
     const conditions = pairs.map((pair) => isChanged(...pair))

@@ -19,13 +19,11 @@ import {
   rowsOf
 } from './inventory.ts'
 import { keepsJson } from './json-files.ts'
-import { isRaisedVersion, judgeChange, judgeConstraints } from './loss-table.ts'
+import { isRaisedVersion, judgeChange, judgeConstraints, NAMING_COLUMNS } from './loss-table.ts'
 import { type Columns, findNamesakes, findRenames, isBlank, isSameName } from './renames.ts'
 
 /** Each further column would take another pass over the table. */
 const COLUMNS_WITH_EXAMPLES = 5
-/** The name of a setting is in the first column, or follows an id. */
-const NAMING_COLUMNS = 2
 
 /** A table in the schema `main` of a connection, and its successor in the schema `back`. */
 interface TablePair {

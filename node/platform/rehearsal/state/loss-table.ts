@@ -37,16 +37,17 @@ const BOOKKEEPING = [
 export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject'>): boolean =>
   unit === 'row' && BOOKKEEPING.some((one) => one.test(subject))
 
-const VERSION_NAME = /^_*((schema|db|data|database|format|app)[_ .-]?)?version$/i
+/** PostgreSQL reads these two patterns as well. */
+export const VERSION_NAME = /^_*((schema|db|data|database|format|app)[_ .-]?)?version$/i
+export const VERSION_NUMBER = /^[0-9]+([.][0-9]+)*$/
+/** In a table of settings, the name of a setting is in the first column, or follows an id. */
+export const NAMING_COLUMNS = 2
 
 /** An application without a migration tool notes the version of its format somewhere in its data, and raises it. */
 export function isRaisedVersion(name: unknown, was: unknown, now: unknown): boolean {
   if (!VERSION_NAME.test(String(name))) return false
-  const [earlier, later] = [was, now].map(String) as [string, string]
-  return (
-    [earlier, later].every((one) => /^v?\d[\d.]*$/.test(one)) &&
-    later.localeCompare(earlier, 'en', { numeric: true }) > 0
-  )
+  if (![was, now].every((one) => VERSION_NUMBER.test(String(one)))) return false
+  return String(now).localeCompare(String(was), 'en', { numeric: true }) > 0
 }
 
 export type Observed = Pick<Finding, 'subject' | 'unit' | 'count' | 'of'> &

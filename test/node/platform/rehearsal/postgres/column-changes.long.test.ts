@@ -20,14 +20,22 @@ describe('the columns of a rehearsed PostgreSQL table', function () {
   })
   after(() => live?.stop())
 
-  async function listHalting(migration: string) {
-    const { findings, obstacle } = await rehearse(live.urlOf(live.create(USERS)), migration)
+  async function listHalting(migration: string, schema = USERS) {
+    const { findings, obstacle } = await rehearse(live.urlOf(live.create(schema)), migration)
     assert.equal(obstacle, null)
     return findings.filter(({ halts }) => halts).map(({ kind, fields }) => `${kind} ${fields}`)
   }
 
   it('Q43: the time that a trigger sets in each update is no loss, but another overwritten time is', async () =>
     assert.deepEqual(await listHalting('UPDATE users SET created_at = now()'), ['changed created_at']))
+
+  it('Q43: a raised schema version is no loss, but another raised setting is', async () => {
+    const schema = `CREATE TABLE settings (name text PRIMARY KEY, value text);
+      INSERT INTO settings VALUES ('schema_version', '1.9'), ('price', '1.9')`
+    const raise = "UPDATE settings SET value = '1.10'"
+    assert.deepEqual(await listHalting(`${raise} WHERE name != 'price'`, schema), [])
+    assert.deepEqual(await listHalting(raise, schema), ['changed value'])
+  })
 
   it('Q43: a dropped default halts only if inserts would silently store NULL', async () =>
     assert.deepEqual(await listHalting('ALTER TABLE users ALTER plan DROP DEFAULT, ALTER queue DROP DEFAULT'), [
