@@ -9,6 +9,9 @@ import type { Finding } from './findings.ts'
 import type { FleetAccess } from './fleet/fleet-access.ts'
 import type { RehearsalReport } from './report.ts'
 
+/** Many applications convert their data in the background, once they listen. No host can compare that on its real data. */
+export const BACKGROUND_MS = 5_000
+
 export interface RehearsalPlan {
   /** Runs all code. The caller chooses its sandbox and limits, and closes it. Its code directories must contain the bundles. */
   host: Host & Pick<ProcessHost, 'warmInspection'>

@@ -58,8 +58,6 @@ import { Steps, UNKNOWN_REVERT } from './steps.ts'
 
 /** The longest time for which the old version idles, so that its timers do what they may have done in the other versions. */
 const MAX_IDLE_MS = 5_000
-/** Many applications convert their data in the background, once they listen. No host can compare that on its real data. */
-export const BACKGROUND_MS = MAX_IDLE_MS
 
 const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the form' }
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }

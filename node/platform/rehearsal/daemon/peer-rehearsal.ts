@@ -21,6 +21,7 @@ import type { RehearsalScope } from '../../../../src/upgrade/peer-rehearsal.ts'
 import type { RehearsalSettings } from '../../../../src/upgrade/rehearsal-settings.ts'
 import { declaresDatabase, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../../../src/upgrade/version-schema.ts'
+import { shortened } from '../../../../src/waiting-times.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { freeBytes, packagesIn, sizeOf } from '../../../base/files/state-files.ts'
 import { lacksSpace } from '../../../base/os/system-errors.ts'
@@ -31,6 +32,7 @@ import type { HostOptions } from '../../../peer/processes/options.ts'
 import type { FleetAccess } from '../../rehearsal/fleet/fleet-access.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
+import { BACKGROUND_MS } from '../plan.ts'
 import type { Command, Versions } from './database-code.ts'
 import { mustStart } from './earlier-starts.ts'
 import { neededBytes } from './needed-space.ts'
@@ -391,7 +393,8 @@ async function planFiles(
   makeDirectories(work)
   signal.throwIfAborted()
   const places = { snapshot, work, spareCodeIn }
-  return { plan: { object, peer, group, ...places, ...versions, reads, writes: [], declared: settings, scope }, writes }
+  const steps = { declared: settings, scope, backgroundMs: shortened(BACKGROUND_MS) }
+  return { plan: { object, peer, group, ...places, ...versions, ...steps, reads, writes: [] }, writes }
 }
 
 async function startProcess(init: DatabaseRehearsalInit, run: Run, signal: AbortSignal): Promise<RehearsalProcess> {

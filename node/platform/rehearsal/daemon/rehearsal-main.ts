@@ -18,7 +18,7 @@ import { endsRehearsal, excused, type Finding, MIGRATION } from '../../rehearsal
 import type { FleetAccess, FleetReply, FleetRequest } from '../../rehearsal/fleet/fleet-access.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import type { FileRehearsal } from '../../rehearsal/postgres/plan.ts'
-import { BACKGROUND_MS, rehearseObject } from '../../rehearsal/rehearsal.ts'
+import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { currentOf, Stage } from '../../rehearsal/stage.ts'
@@ -129,9 +129,7 @@ async function rehearseFiles(
   const interim = (report: RehearsalReport): void => given.interim?.(withExcuses(report))
   const isDecisive = (one: Finding): boolean => endsRehearsal(excuseFailure(one), performance.now())
   const hooks = { ...given, interim, activity, ...(mayEndEarly === true && { isDecisive }) }
-  return withExcuses(
-    await rehearseObject({ ...plan, host, isIsolated: true, backgroundMs: BACKGROUND_MS, addsVolume, ...hooks })
-  )
+  return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))
 }
 
 async function rehearseShared(
