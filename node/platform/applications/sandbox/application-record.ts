@@ -12,12 +12,19 @@ import {
   NO_MIGRATIONS
 } from '../../../../src/upgrade/application/migration-history.ts'
 import { writeAtomically } from '../../../base/files/whole-file.ts'
-import type { Columns } from './sqlite-columns.ts'
+import type { Columns, LastRowids } from './sqlite-columns.ts'
 
 /** The name of the record in the application's directory. */
 export const MIGRATION_RECORD = '.upstart-release.json'
 
 export type Period = readonly [began: number, ended: number]
+
+/** The data as a `migrate` has left it. Whatever is newer was written by the service. */
+export interface MigratedData {
+  /** When the command ended, as a Unix time in milliseconds. */
+  at: number
+  lastRowids: LastRowids
+}
 
 export interface MigrationRecord {
   /** The hash of the version's archive. */
@@ -28,6 +35,8 @@ export interface MigrationRecord {
   history?: MigrationHistory | undefined
   /** The columns that existed before `migrate` changed the data, for the latest such versions that have a `revert`. */
   columnsBefore?: Record<number, Columns> | undefined
+  /** It is present if the last `migrate` that has changed the data has a `revert`. Release 0.11.0 drops this field. */
+  lastChange?: MigratedData | undefined
   /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
   data: readonly string[]
   /** When `migrate` began and ended, as Unix times in milliseconds. It tells that command's files from those of the service. */
@@ -48,7 +57,7 @@ export const writeMigration = (directory: string, record: MigrationRecord): void
   writeAtomically(join(directory, MIGRATION_RECORD), JSON.stringify(record))
 
 /** The fields of the record from which a rollback decides about `revert`. */
-export type RevertFacts = Pick<MigrationRecord, 'changedBy' | 'history' | 'columnsBefore'>
+export type RevertFacts = Pick<MigrationRecord, 'changedBy' | 'history' | 'columnsBefore' | 'lastChange'>
 
 /** The number of versions whose `columnsBefore` are kept. A rollback needs more than one only after faulty corrections. */
 const MAX_COLUMN_LISTS = 4
@@ -61,9 +70,9 @@ export function historyOf({ history, changedBy }: RevertFacts = {}): MigrationHi
 
 /** Returns the facts after a version has been installed. @param columns those before its `migrate`, if it has a `revert` */
 export function recordHop(earlier: RevertFacts = {}, hop: Hop, isChanged: boolean, columns?: Columns): RevertFacts {
-  const { changedBy, columnsBefore } = earlier
+  const { changedBy, columnsBefore, lastChange } = earlier
   const history = addHop(historyOf(earlier), hop, isChanged)
-  if (!isChanged) return { changedBy, history, columnsBefore }
+  if (!isChanged) return { changedBy, history, columnsBefore, lastChange }
   const [, to] = hop
   const lists = Object.entries({ ...columnsBefore, ...(columns && { [to]: columns }) })
   return { changedBy: to, history, columnsBefore: Object.fromEntries(lists.slice(-MAX_COLUMN_LISTS)) }

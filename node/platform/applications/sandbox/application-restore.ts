@@ -151,9 +151,9 @@ class ApplicationRestore implements InPlaceTransform {
   }
 
   async #migrate(survey: Survey): Promise<InPlaceOutcome> {
-    const { changedBy, history, columnsBefore, migrated } = this.#record ?? {}
+    const { changedBy, history, columnsBefore, lastChange, migrated } = this.#record ?? {}
     if (!this.#isMigrateDue)
-      return this.#fresh.finish(survey, this.#paths, false, { changedBy, history, columnsBefore, migrated })
+      return this.#fresh.finish(survey, this.#paths, false, { changedBy, history, columnsBefore, lastChange, migrated })
     const { to } = this.#context
     const commands = { ...this.#code, application: { ...this.#code.application, data: [...this.#paths.data] } }
     this.#former.lend(this.#fresh.leftover)

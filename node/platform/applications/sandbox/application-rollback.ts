@@ -18,7 +18,7 @@ import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand 
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept, saveStrays } from './kept-files.ts'
-import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
+import { type Columns, compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder, type Survey, withParents } from './stray-files.ts'
 
 /** The version that a rollback restores. */
@@ -59,8 +59,8 @@ export class ApplicationRollback implements InPlaceTransform {
     this.#older = older
     this.#context = context
     const record = readMigration(context.original)
-    const { changedBy, columnsBefore, data: installed = [] } = record ?? {}
-    this.#facts = { changedBy, history: historyOf(record), columnsBefore }
+    const { changedBy, columnsBefore, lastChange, data: installed = [] } = record ?? {}
+    this.#facts = { changedBy, history: historyOf(record), columnsBefore, lastChange }
     this.#paths = new ApplicationPaths({
       data: [...new Set([...both.flatMap(({ data }) => data), ...installed])],
       scratch: both.flatMap(({ scratch }) => scratch)
@@ -143,7 +143,7 @@ export class ApplicationRollback implements InPlaceTransform {
   /**
    * Runs `revert`, and checks that the columns of the restored version are there afterwards. A `migrate` may have changed the data
    * without applying a migration, and `revert` then takes back that of an earlier release.
-   * @throws Error if the command fails, if a column is missing, or if the columns cannot be checked
+   * @throws Error if the command fails, if a column or a later write is missing, or if the columns cannot be checked
    */
   async #revert(): Promise<CommandOutcome> {
     const { directory, from, log } = this.#context
@@ -155,6 +155,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const excused = new Set(changes.length === 1 ? compareColumns(directory, expected, log).missing : [])
     const listWrittenUnknown = watchUnknown(directory, expected)
     const listMovedAndDropped = watchMoved(directory, this.#paths.data, expected, log)
+    const checkWrites = await this.#watchWrites(expected)
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
     // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
     const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
@@ -166,9 +167,26 @@ export class ApplicationRollback implements InPlaceTransform {
         `it is unknown whether "revert" keeps the columns of version ${this.#older.version}, because these databases were unreadable before "migrate" or after "revert": ${listPaths(unchecked)}`
       )
     const missing = [...found.missing.filter((one) => !excused.has(one)), ...listMovedAndDropped()]
-    if (missing.length === 0) return outcome
-    throw new Error(
-      `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`
-    )
+    if (missing.length > 0)
+      throw new Error(
+        `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`
+      )
+    checkWrites()
+    return outcome
+  }
+
+  /** Returns a function that throws if `revert` has meanwhile discarded writes that the restored version could hold. */
+  async #watchWrites(expected: Columns): Promise<() => void> {
+    const { lastChange } = this.#facts
+    if (lastChange === undefined) return () => undefined
+    const { original, directory } = this.#context
+    // Few rollbacks need this module, and every release would load it.
+    const { listOutdated, watchLaterRows } = await import('./reverted-writes.ts')
+    const listShrunk = watchLaterRows(directory, lastChange, expected, this.#newer.application)
+    return () => {
+      const lost = [...listShrunk(), ...listOutdated(original, directory, this.#paths.data, lastChange)]
+      if (lost.length > 0)
+        throw new Error(`"revert" would discard what was written since the release: ${listPaths(lost)}`)
+    }
   }
 }

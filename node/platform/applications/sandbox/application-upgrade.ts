@@ -14,7 +14,7 @@ import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
 import { createTrialDirectories, findDoubt, tryMigrate } from './noop-migrate.ts'
-import { listColumns } from './sqlite-columns.ts'
+import { listColumns, listLastRowids } from './sqlite-columns.ts'
 import { StrayFinder, type Survey, waitForDrafts, withParents } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
@@ -118,6 +118,8 @@ export class ApplicationUpgrade implements InPlaceTransform {
     this.#former.checkDropped(survey, isDataChanged)
     this.#former.drop(this.#paths)
     const facts = recordHop(readMigration(original), [reached, to], isDataChanged, columns)
+    if (isDataChanged && revert !== undefined)
+      facts.lastChange = { lastRowids: listLastRowids(directory, data, log), at: Date.now() }
     const dropsData = this.#former.listDropped(survey).length > 0
     return this.#fresh.finish(survey, this.#paths, isDataChanged || dropsData, { ...facts, migrated: period })
   }

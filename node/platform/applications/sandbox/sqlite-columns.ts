@@ -59,6 +59,31 @@ function readColumns(directory: string, path: string, log: Log): string[] | null
 export const listColumns = (directory: string, data: readonly string[], log: Log): Columns =>
   Object.fromEntries(listDatabases(directory, data).map((path) => [path, readColumns(directory, path, log)]))
 
+const ROWID_TABLES =
+  "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table' AND NOT wr AND name NOT GLOB 'sqlite_*'"
+
+/** For each database, the highest rowid of each table. It is a string, because JSON would round it. */
+export type LastRowids = Record<string, Record<string, string>>
+
+/** This reads one page for each level of a table. A database that cannot be read is left out. */
+export function listLastRowids(directory: string, data: readonly string[], log: Log): LastRowids {
+  const found: LastRowids = {}
+  for (const path of listDatabases(directory, data)) {
+    try {
+      using database = new DatabaseSync(join(directory, path), { readOnly: true })
+      const readLast = (table: string): string => {
+        const query = `SELECT CAST(coalesce(max(_rowid_), 0) AS TEXT) AS last FROM "${table.replaceAll('"', '""')}"`
+        return String(database.prepare(query).get()!['last'])
+      }
+      const tables = database.prepare(ROWID_TABLES).all()
+      found[path] = Object.fromEntries(tables.map(({ name }) => [name, readLast(String(name))]))
+    } catch (error) {
+      log(`the tables of ${path} could not be read: ${errorMessage(error)}`)
+    }
+  }
+  return found
+}
+
 /** Rolls back the transactions that a copy of a running service has caught halfway. A database that fails stays unreadable. */
 export function recoverDatabases(directory: string, data: readonly string[], log: Log): void {
   for (const path of listDatabases(directory, data)) {

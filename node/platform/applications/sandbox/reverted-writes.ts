@@ -1,0 +1,90 @@
+/**
+ * Finds the writes that a `revert` has discarded although the restored version could hold them (SPEC Y32). It may drop what is in new
+ * tables and columns. But one that brings back a backup, or a table that `migrate` has put aside, drops everything since the release.
+ */
+import { join, matchesGlob } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import type { Application } from '../../../../src/upgrade/application/application.ts'
+import { sha256OfFile } from '../../../base/files/file-contents.ts'
+import { readRecord, statusOf } from '../../../library/program/installation-record.ts'
+import { listData, quoted } from '../../rehearsal/state/inventory.ts'
+import type { MigratedData } from './application-record.ts'
+import type { Columns } from './sqlite-columns.ts'
+
+/** Smaller files are equal by chance. */
+const MIN_COPY_BYTES = 32
+
+/** A table that is rebuilt keeps its rowids only if they are its primary key. */
+const HAS_ROWID_KEY = `SELECT max(pk) = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(:table) WHERE origin = 'pk') AS hasKey
+  FROM pragma_table_info(:table)`
+const HAS_ROWIDS = "SELECT 1 FROM pragma_table_list(?) WHERE type = 'table' AND NOT wr"
+
+/** Counts the rows after a rowid, and all rows if they may have got other rowids. Returns undefined if the table is gone. */
+function countRows(file: string, table: string, lastRowid: string): { later: number; all?: number } | undefined {
+  if (statusOf(file)?.isFile() !== true) return undefined
+  using database = new DatabaseSync(file, { readOnly: true })
+  if (database.prepare(HAS_ROWIDS).get(table) === undefined) return undefined
+  const count = (where: string): number =>
+    Number(database.prepare(`SELECT count(*) AS rows FROM ${quoted(table)} NOT INDEXED WHERE ${where}`).get()!['rows'])
+  const later = count(`_rowid_ > ${BigInt(lastRowid)}`)
+  return database.prepare(HAS_ROWID_KEY).get({ table })!['hasKey'] === 1 ? { later } : { later, all: count('true') }
+}
+
+/**
+ * Counts the rows that the service has added to the tables of the restored version. The returned function lists the tables that have
+ * lost some of them since this call. Older rows are not watched, because `revert` rightly deletes those that `migrate` has inserted.
+ */
+export function watchLaterRows(
+  directory: string,
+  { lastRowids }: MigratedData,
+  expected: Columns,
+  { scratchTables = [] }: Application
+): () => string[] {
+  const isWatched = (path: string, table: string): boolean =>
+    expected[path]?.some((column) => column.startsWith(`${table}.`)) === true &&
+    !scratchTables.some((pattern) => matchesGlob(table.toLowerCase(), pattern.toLowerCase()))
+  const watches = Object.entries(lastRowids).flatMap(([path, tables]) =>
+    Object.entries(tables)
+      .filter(([table]) => isWatched(path, table))
+      .map(([table, lastRowid]) => ({
+        name: `table ${table} in ${path}`,
+        count: () => countRows(join(directory, path), table, lastRowid)
+      }))
+      .map((one) => ({ ...one, before: one.count() }))
+  )
+  return () =>
+    watches.flatMap(({ name, count, before }) => {
+      const after = before && count()
+      if (before === undefined || after === undefined) return []
+      const mayBeRenumbered = (after.all ?? 0) >= (before.all ?? Number.POSITIVE_INFINITY)
+      return after.later < before.later && !mayBeRenumbered ? name : []
+    })
+}
+
+/** Lists the files that the service has written since the migration, and that `revert` has replaced with a copy from before. */
+export function listOutdated(
+  original: string,
+  reverted: string,
+  data: readonly string[],
+  { at }: MigratedData
+): string[] {
+  const served = listData(original, data).files
+  const wasWritten = (file: string): boolean =>
+    [file, `${file}-wal`].some((one) => (served.get(one)?.mtimeMs ?? 0) > at)
+  const written = [...listData(reverted, data).files].filter(
+    ([file, { size }]) => size >= MIN_COPY_BYTES && wasWritten(file)
+  )
+  if (written.length === 0) return []
+  const shipped = readRecord(original).files
+  const older = [...listData(original).files].filter(
+    ([file, { mtimeMs }]) => mtimeMs <= at && !Object.hasOwn(shipped, file)
+  )
+  const bySize = Map.groupBy(older, ([, { size }]) => size)
+  return written.flatMap(([file, { size, mtimeMs }]) => {
+    const isUntouched = Math.abs(mtimeMs - (served.get(file)?.mtimeMs ?? 0)) < 1
+    const copies = isUntouched ? [] : (bySize.get(size) ?? []).filter(([other]) => other !== file)
+    if (copies.length === 0) return []
+    const hash = sha256OfFile(join(reverted, file))
+    return copies.some(([other]) => sha256OfFile(join(original, other)) === hash) ? file : []
+  })
+}
