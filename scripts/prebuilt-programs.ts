@@ -33,9 +33,22 @@ const COMMON = [
   'croner',
   'fastest-levenshtein'
 ]
+/** The libraries with which a release connects to the fleet. */
+const CLIENT = [
+  'libp2p',
+  '@libp2p/crypto',
+  '@libp2p/identify',
+  '@libp2p/peer-id',
+  '@libp2p/ping',
+  '@libp2p/tcp',
+  '@chainsafe/libp2p-noise',
+  '@chainsafe/libp2p-yamux',
+  '@multiformats/multiaddr'
+]
+const AUTHORING = ['commander', 'yaml', 'smol-toml', 'semver', 'tar-stream', 'it-pipe', 'fast-check', '@babel/parser']
 const PROGRAMS: Record<PrebuiltName, Program> = {
   daemon: { entry: 'node/cli/upstart-peer/main.ts', included: [...COMMON, 'pino'] },
-  command: { entry: 'node/cli/command-line.ts', included: COMMON }
+  command: { entry: 'node/cli/command-line.ts', included: [...COMMON, ...CLIENT, ...AUTHORING] }
 }
 /** These files only define commands, and import each implementation when its command runs. Only `deploy` runs prebuilt. */
 const DEFINITIONS =

@@ -31,7 +31,7 @@ const CORE = resolve(import.meta.dirname, '../../../../src')
  */
 type Own = 'copied' | 'linked'
 
-const APPLICATION_ENTRY = `../node/platform/applications/sandbox/compiled-entry${EXTENSION}`
+const APPLICATION_STUBS = '../node/platform/applications/sandbox'
 
 /** A bundle also runs on the peers of upstart-peer 0.11.0, which may have Node.js 24. */
 const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
@@ -52,7 +52,12 @@ const ownPackage = (own: Own): Plugin => ({
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
     for (const namespace of ['program', 'generated'])
-      onResolve({ filter: /^upstart-peer\/application$/, namespace }, () => core(APPLICATION_ENTRY))
+      onResolve({ filter: /^upstart-peer\/application$/, namespace }, () =>
+        core(`${APPLICATION_STUBS}/compiled-entry${EXTENSION}`)
+      )
+    onResolve({ filter: /^upstart-peer\/application\/return$/, namespace: 'generated' }, () =>
+      core(`${APPLICATION_STUBS}/compiled-return${EXTENSION}`)
+    )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same
     // modules as imports by package name.

@@ -135,7 +135,7 @@ export async function deriveReturn(plan: ReturnPlan): Promise<DerivedRollback> {
     [object]: sharedServiceText(former, sameApi),
     [future]: passingText(to, own.methods, own.methods),
     [transform]: `import Former from '${former}'
-import { returnTo } from 'upstart-peer/application'
+import { returnTo } from 'upstart-peer/application/return'
 export default returnTo(Former, ${JSON.stringify({ application: newer })}, ${JSON.stringify({ version: since, olderRollbacks })})
 `
   }

@@ -6,9 +6,6 @@
  */
 import { HTTP_METHODS } from '../../../../src/http-method.ts'
 import type { ObjectProgram } from '../../../../src/upgrade/program.ts'
-import { IN_PLACE, inPlace, type MakeInPlace } from '../../../../src/versions/in-place-transform.ts'
-import { historyOf, readMigration } from './application-record.ts'
-import { hasOlderData, type ReturnTarget } from './due-migration.ts'
 import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
 
 const findRuntime = (): ApplicationRuntime | undefined =>
@@ -41,18 +38,3 @@ export function applicationOf(...[program, bundle, packed]: Parameters<Applicati
 }
 
 export const rollbackTo: ApplicationRuntime['rollbackTo'] = (...args) => findRuntime()?.rollbackTo(...args) ?? refuse
-
-const makerOf = (transform: object): MakeInPlace => (transform as { [IN_PLACE]: MakeInPlace })[IN_PLACE]
-
-/**
- * Creates the transform function of a rollback that `undo` has built (SPEC U42). It only chooses between two transform functions of
- * the peer.
- * @param Former the class of the target
- */
-export function returnTo(Former: { upgrade: object }, newer: Parameters<typeof rollbackTo>[1], target: ReturnTarget) {
-  const restore = rollbackTo(Former, newer, undefined, target.version)
-  return inPlace((context) => {
-    const isOlder = hasOlderData(historyOf(readMigration(context.original)), context.from, target)
-    return makerOf(isOlder ? Former.upgrade : restore)(context)
-  })
-}
