@@ -6,6 +6,9 @@ const MODULUS = 2 ** 52
 /** The range of the lowest seven hexadecimal digits. */
 const LOW = 2 ** 28
 
+/** The operator `%` is a slow library call for numbers that are not small integers. */
+const reduce = (sum: number): number => sum - Math.floor(sum / MODULUS) * MODULUS
+
 export class SetDigest {
   #sum = 0
   /** The formatted digest, which is cached until the set changes. */
@@ -19,12 +22,12 @@ export class SetDigest {
   }
 
   add(hash: number): void {
-    this.#sum = (this.#sum + (hash % MODULUS)) % MODULUS
+    this.#sum = reduce(this.#sum + reduce(hash))
     this.#text = undefined
   }
 
   remove(hash: number): void {
-    this.#sum = (this.#sum - (hash % MODULUS) + MODULUS) % MODULUS
+    this.#sum = reduce(this.#sum - reduce(hash))
     this.#text = undefined
   }
 

@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8'
 /** The minimum fleet size at which a run is long and uniform enough to benefit from delayed optimisation. */
 const LARGE = 500
 /** The number of calls after which TurboFan optimises a function. V8's default is 3000. */
-const RUNS = 30_000
+const RUNS = 10_000
 /** How much bytecode TurboFan inlines into one function. With V8's default of 920, compiling costs more than it saves. */
 const INLINED_BYTES = 200
 /** The minimum memory at which a minor garbage collection spends most of its time iterating over the heap's pages. */
@@ -25,6 +25,10 @@ const HUGE_GROWTH_PERCENT = 300
 const OUTSIDE_OF_HEAP = ['--external-memory-accounted-in-global-limit', '--external-memory-max-growing-factor=4']
 /** Most of a peer's code never reaches TurboFan, so the cheaper compiler Maglev has to inline its many small methods. */
 const MORE_INLINING = ['--min-maglev-inlining-frequency=0.3', '--max-maglev-inline-depth=2']
+/** Each phase of a roll-out takes new branches, which discards optimized code. By default, that code stays slow for 500 more calls. */
+const EARLY_MAGLEV = ['--invocation-count-for-maglev=80', '--minimum-invocations-after-ic-update=20']
+/** Records and annexes have optional fields, and so more than the four shapes that V8 keeps at each access by default. */
+const MORE_SHAPES = '--max-valid-polymorphic-map-count=10'
 
 /**
  * Sets the V8 flags for a fleet size.
@@ -42,7 +46,7 @@ export function optimizeFor(peers: number, bytes = 0): void {
   setFlagsFromString(`--heap-growing-percent=${peers < HUGE ? GROWTH_PERCENT : HUGE_GROWTH_PERCENT}`)
   if (peers < LARGE) return
   delayOptimization()
-  for (const option of MORE_INLINING) setFlagsFromString(option)
+  for (const option of [...MORE_INLINING, ...EARLY_MAGLEV, MORE_SHAPES]) setFlagsFromString(option)
 }
 
 export function delayOptimization(): void {

@@ -237,8 +237,11 @@ const TIMES: ReadonlySet<Condition['kind']> = new Set([...kindsWith('isTimer'), 
  * Whether there are two alternatives and the second is only a timer, as in `deadline`. In that case, the peer is waiting for
  * the first alternative.
  */
-export const hasDeadline = ([, second, ...more]: readonly Condition[]): boolean =>
-  second !== undefined && more.length === 0 && [...conditionsOf(second)].every(({ kind }) => TIMES.has(kind))
+export const hasDeadline = (alternatives: readonly Condition[]): boolean =>
+  alternatives.length === 2 && isOnlyTimer(alternatives[1]!)
+
+const isOnlyTimer = (condition: Condition): boolean =>
+  TIMES.has(condition.kind) && childrenOf(condition).every(isOnlyTimer)
 
 /** Reduces a condition to the part that selects peers, by removing canaries, delays and approvals. */
 export function placesOf(condition: Condition): Condition {

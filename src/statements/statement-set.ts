@@ -74,7 +74,8 @@ export class StatementSet {
   }
 
   #about<W extends StatementKind>(what: W, subject: string): readonly StatementOf<W>[] {
-    return this.#onlyHeld(this.#known.about(what, subject))
+    const stated = this.#known.about(what, subject)
+    return stated.length === 0 ? stated : this.#onlyHeld(stated)
   }
 
   /**
@@ -82,7 +83,7 @@ export class StatementSet {
    * roster cache uses that array as its key.
    */
   #onlyHeld<S extends Statement>(statements: readonly S[]): readonly S[] {
-    if (statements.length === 0 || this.size === this.#known.all.length) return statements
+    if (this.size === this.#known.all.length) return statements
     const isHeld = ({ hash }: S): boolean => this.has(hash)
     return statements.every(isHeld) ? statements : statements.filter(isHeld)
   }

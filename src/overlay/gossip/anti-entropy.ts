@@ -365,7 +365,7 @@ export class AntiEntropy {
 
   #annexesOf(records: readonly SignedRecord[]): Uint8Array[] {
     if (this.#view.annexes.digest === undefined) return NONE
-    return records.flatMap(({ record }) => this.#view.annexes.get(record.peer)?.bytes ?? [])
+    return records.map(({ record }) => this.#view.annexes.get(record.peer)?.bytes).filter((one) => one !== undefined)
   }
 
   /**

@@ -36,8 +36,9 @@ export function buildDelta(missing: Missing): MessageOf<'delta'> | undefined {
   const annexes = fit(missing.annexes, 1024)
   if ([roots, entries, statements, records, annexes].every((part) => part.length === 0)) return undefined
   // Empty optional fields are left out, which keeps the message small.
-  const ages = missing.agesMs?.some((ageMs) => ageMs > 0) ? { agesMs: missing.agesMs.slice(0, records.length) } : {}
-  const rootField = roots.length === 0 ? {} : { roots }
-  const annexField = annexes.length === 0 ? {} : { annexes }
-  return { kind: 'delta', ...rootField, entries, statements, records, ...ages, ...annexField, more }
+  const delta: MessageOf<'delta'> = { kind: 'delta', entries, statements, records, more }
+  if (roots.length > 0) delta.roots = roots
+  if (missing.agesMs?.some((ageMs) => ageMs > 0)) delta.agesMs = missing.agesMs.slice(0, records.length)
+  if (annexes.length > 0) delta.annexes = annexes
+  return delta
 }

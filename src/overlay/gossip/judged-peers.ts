@@ -216,6 +216,11 @@ export class JudgedPeers implements PanelListener {
     return this.#current().some((one) => one instanceof PanelRanking && one.awaits(peer))
   }
 
+  listAwaited(): string[] {
+    if (panelsWatchedBy(this.#context.log.schema).panels.length === 0) return NONE
+    return this.#current().flatMap((one) => (one instanceof PanelRanking ? one.awaited : NONE))
+  }
+
   onNews(peer: string): void {
     if (this.#news.includes(peer)) return
     this.#news = [...this.#news, peer]

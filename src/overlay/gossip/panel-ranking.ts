@@ -125,6 +125,10 @@ export class PanelRanking extends Ranking {
     return members
   }
 
+  get awaited(): string[] {
+    return this.ranked.slice(0, this.#countAwaited()).map(({ peer }) => peer)
+  }
+
   awaits(peer: string): boolean {
     return this.#isAwaitedAt(this.indexOf(peer))
   }
@@ -201,11 +205,12 @@ export class PanelRanking extends Ranking {
 
   override refresh(view: Records): void {
     const before = this.ranked.slice(0, this.limit)
+    const positions = new Map(before.map(({ peer }, at) => [peer, at]))
     const awaitedBefore = this.#countAwaited()
     this.search(view)
     for (const [at, peer] of this.pinned.entries()) {
-      const last = before.findIndex((other) => other.peer === peer)
-      if (last < 0) this.#listener.onNews(peer)
+      const last = positions.get(peer)
+      if (last === undefined) this.#listener.onNews(peer)
       else this.#reportChange(at, last < awaitedBefore ? before[last]!.state : 'waits')
     }
   }

@@ -60,6 +60,10 @@ export class PeerTable<Known, Attached = never> {
     const at = this.#find(peer)
     return at < 0 ? undefined : this.#known[at]
   }
+  /** Unlike `values`, this does not make the next change copy the array. */
+  some(test: (known: Known) => boolean): boolean {
+    return this.#known.some(test)
+  }
   attachmentOf(peer: string): Attached | undefined {
     if (this.#attached === undefined) return undefined
     const at = this.#find(peer)
@@ -156,7 +160,10 @@ export class PeerTable<Known, Attached = never> {
       return
     }
     this.#cells.splice(at * CELLS, 0, hash, peer, secondsOf(seenAt))
-    this.#ownKnown().splice(at, 0, known)
+    // A copy has no spare capacity, so a later `splice` would copy the values again.
+    if (this.#isKnownShared) this.#known = this.#known.toSpliced(at, 0, known)
+    else this.#known.splice(at, 0, known)
+    this.#isKnownShared = false
     this.#attached?.splice(at, 0, undefined)
   }
 

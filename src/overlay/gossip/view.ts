@@ -348,7 +348,7 @@ export class View {
   }
 
   #hasStranger(): boolean {
-    return this.all().some(({ record }) => this.#isStranger(record))
+    return this.#records.some(({ record }) => this.#isStranger(record))
   }
 
   #countStrangers(): number {

@@ -28,7 +28,7 @@ export function statusIn(
   const found = objects[object]!
   const heard = head.version >= entry.version ? 'waits' : 'behind'
   if (found.version < entry.version || (found.version === entry.version && !entry.hash.startsWith(found.entry))) {
-    const failure = found.failed.find((one) => one.version === entry.version)
+    const failure = found.failed.length === 0 ? undefined : findFailure(found, entry)
     return failure === undefined ? { state: heard, reason: found.reason } : { state: 'failed', reason: failure.reason }
   }
   // The faults of a later release must not keep other hosts from the current one (L48).
@@ -43,6 +43,9 @@ export function statusIn(
   const isStarting = !reportsTrouble(found) || found.why?.kind === 'ready' || awaitsNextRelease(found, entry)
   return isStarting ? { state: heard, reason: found.reason } : { state: 'sick', reason: cause || 'does not serve' }
 }
+
+const findFailure = ({ failed }: ObjectRecord, { version }: Entry): ObjectRecord['failed'][number] | undefined =>
+  failed.find((one) => one.version === version)
 
 /** The reason of such a host is about the next release, even during a boot. Only its crashes show a fault of the present one. */
 function awaitsNextRelease({ target, version }: ObjectRecord, { manifest }: Entry): boolean {

@@ -22,11 +22,12 @@ import { decodeVersion, type VersionFacts } from '../../../upgrade/version-facts
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
+import { mayWriteOff } from '../../gossip/panel-ranking.ts'
 import type { View } from '../../gossip/view.ts'
 import { listOpenFaults } from '../../protocol/code-faults.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
+import { hasLeft, isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { findKill } from '../../protocol/recorded-kill.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
@@ -219,16 +220,28 @@ export class Guards {
     }
     const { self, statements, fleet } = this.#context
     const isUnproven = blamesLater && this.#isUnproven(entry, object)
+    const mayBeWrittenOff = mayWriteOff(statements)
     const outsideSample = this.#view.knownAsFailed()
     const reported = this.#host.halts?.listReported(entry, object)
     const hosts = withReported(this.#view, reported)
     const mayHaveTried: PeerRecord[] = []
+    // In a fleet larger than the view, the figures of most peers are hours old, and would hide a recent problem.
+    const timely = fleet.keepsEveryRecord ? undefined : new Set([self, ...this.#view.judged.listAwaited()])
+    const readTraffic = (peer: string, own: ObjectRecord, at: number): readonly PeerTraffic[] => {
+      // Without reports, the list is the view itself, whose annexes need no search.
+      const report =
+        reported?.size || peer === self
+          ? (reported?.get(peer)?.traffic ?? this.#traffic(peer, object, own))
+          : trafficAt(this.#view.annexes.at(at)?.annex, object, own.version)
+      return withCalls(peer, own, report)
+    }
     for (let at = 0; at < hosts.length; at++) {
       const { record, isOutsideSample } = hosts[at]!
       // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
       // still show the failure.
       if (record.peer === except || record.objects[object] === undefined) continue
-      if (isWrittenOff(record, statements) && reported?.has(record.peer) !== true) continue
+      const isGone = mayBeWrittenOff ? isWrittenOff(record, statements) : hasLeft(record)
+      if (isGone && reported?.has(record.peer) !== true) continue
       const { state, reason } = statusIn(record, object, entry, isUnproven)
       const what = state === 'failed' ? 'failed' : 'unhealthy'
       if (isOutsideSample === true || (state === 'failed' && outsideSample.has(record.peer))) {
@@ -239,15 +252,10 @@ export class Guards {
       }
       const runs = state === 'runs' || state === 'sick'
       const own = record.objects[object]
-      // Without reports, the list is the view itself, whose annexes need no search.
-      const report =
-        reported?.size || record.peer === self
-          ? (reported?.get(record.peer)?.traffic ?? this.#traffic(record.peer, object, own))
-          : trafficAt(this.#view.annexes.at(at)?.annex, object, own.version)
-      const traffic = withCalls(record.peer, own, report)
-      if (own.version === entry.version && runs) upgraded.push(...traffic)
-      else if (own.version < entry.version && traffic.length > 0 && this.#hasTimelyFigures(record.peer))
-        behind.push(...traffic)
+      const isTimelyBehind = own.version < entry.version && timely?.has(record.peer) !== false
+      const traffic = own.version === entry.version || isTimelyBehind ? readTraffic(record.peer, own, at) : NO_TRAFFIC
+      if (isTimelyBehind) behind.push(...traffic)
+      else if (runs) upgraded.push(...traffic)
       if (!runs && state !== 'failed') {
         mayHaveTried.push(record)
         continue
@@ -267,12 +275,6 @@ export class Guards {
     if (!fleet.keepsEveryRecord && counts.failed + counts.failedOutsideSample > 0)
       counts.mayRun = mayHaveTried.filter(({ peer }) => !this.#view.judged.followsVersionsOf(peer)).length
     return { of: 'known peers', ...counts, calls, upgraded, behind, culprits }
-  }
-
-  /** In a fleet larger than the view, the figures of most peers are hours old, and would hide a recent problem. */
-  #hasTimelyFigures(peer: string): boolean {
-    const { fleet, self } = this.#context
-    return fleet.keepsEveryRecord || peer === self || this.#view.judged.isAwaited(peer)
   }
 }
 

@@ -94,11 +94,12 @@ export class OwnVerdicts {
   #watchSwitch(state: ObjectState): void {
     const { object, current, phase, failures } = state
     const held = current?.version ?? 0
-    const faults = this.#leaving.get(object) ?? new Map<LineageVersion, LeftFault>()
-    for (const [release, fault] of faults)
+    const known = this.#leaving.get(object)
+    for (const [release, fault] of known ?? [])
       if (release.version < held) this.#verdicts.learn(object, release, { faults: [fault] })
     const isSwitching = phase.name === 'warming' || BEGUN.has(phase.name)
     if (!isSwitching || targetOf(phase) <= held) return void this.#leaving.delete(object)
+    const faults = known ?? new Map<LineageVersion, LeftFault>()
     this.#leaving.set(object, faults)
     for (const version of [held, ...failures.map((one) => one.version)]) {
       const release = this.#context.log.schema.at(object, version)
