@@ -138,6 +138,7 @@ class ProgramObject implements HostedObject {
   #connections: ReusedConnections | undefined
   #address: ServiceAddress = { port: 0 }
   #stopping = false
+  #startedAt = 0
   #healthStatus: number | undefined
 
   constructor(
@@ -165,6 +166,7 @@ class ProgramObject implements HostedObject {
       this.#address = this.#early.#address
       this.#connections = this.#early.#connections
     }
+    this.#startedAt = Date.now()
     const program = this.#process!
     if (this.#program.early) {
       await this.#listenForCalls(program)
@@ -222,7 +224,7 @@ class ProgramObject implements HostedObject {
     const isStated = writesWithin !== undefined || application?.migrateOnce !== undefined
     const paths = application?.data ?? ['.']
     if (directory === undefined || isStated || paths.length === 0) return
-    await awaitLateSave(this.#context.directory, paths, write)
+    await awaitLateSave(this.#context.directory, paths, write, this.#startedAt)
   }
 
   async stop(): Promise<void> {

@@ -19,21 +19,27 @@ describe('Y5: the wait for a service that saves late', () => {
   const unsaved = () => ({ beganAt: Date.now() + 50, endedAt: Date.now() })
   const isWaiting = (waiting: Promise<void>) => Promise.race([waiting.then(() => false), nextTurn(true)])
 
-  it('lasts until a file of the data changes', async () => {
-    const waiting = awaitLateSave(root, ['data'], unsaved())
+  const wait = (write = unsaved(), startedAt = Infinity) => awaitLateSave(root, ['data', 'missing'], write, startedAt)
+  const createDatabase = () => {
+    using database = new DatabaseSync(join(root, 'data/shop'))
+    database.exec('CREATE TABLE notes (text)')
+  }
+  async function assertWaitsForSave(waiting: Promise<void>) {
     assert.equal(await isWaiting(waiting), true)
     const timer = setInterval(() => writeFileSync(join(root, 'data/notes.json'), '[1]'), 10)
     await waiting.finally(() => clearInterval(timer))
+  }
+
+  it('lasts until a file of the data changes', () => assertWaitsForSave(wait()))
+
+  it('is left out if a file has changed since the write began, and long after the write', async () => {
+    assert.equal(await isWaiting(wait({ beganAt: 0, endedAt: Date.now() }, 0)), false)
+    assert.equal(await isWaiting(wait({ ...unsaved(), endedAt: 0 })), false)
   })
 
-  it('is left out if a file has changed since the write began', async () => {
-    assert.equal(await isWaiting(awaitLateSave(root, ['data'], { beganAt: 0, endedAt: Date.now() })), false)
-  })
-
-  it('is left out for a service with a database, and long after the write', async () => {
-    assert.equal(await isWaiting(awaitLateSave(root, ['data', 'missing'], { ...unsaved(), endedAt: 0 })), false)
-    using database = new DatabaseSync(join(root, 'data/shop'))
-    database.exec('CREATE TABLE notes (text)')
-    assert.equal(await isWaiting(awaitLateSave(root, ['data'], unsaved())), false)
+  it('is left out for a service with a database, unless it has lately saved another file', async () => {
+    createDatabase()
+    assert.equal(await isWaiting(wait()), false)
+    await assertWaitsForSave(wait(unsaved(), 0))
   })
 })
