@@ -131,13 +131,16 @@ export class RealComparison implements AsyncDisposable {
   async #judgeConverted(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<void> {
     const restored = await this.#compareRestored(signal, roundTrip)
     const constraints = this.#observed.findings.filter(({ kind }) => kind === 'constraint')
-    if (restored !== undefined && isFlawless(restored)) {
+    const isTrusted = restored !== undefined && !(await this.#mayHaveCopy(signal))
+    if (isTrusted && isFlawless(restored)) {
       this.#observed = { ...this.#observed, findings: constraints, gaps: restored.gaps }
       return
     }
     // Counting takes as long as the migration, so it waits until something seems to be lost.
     const counted = await this.#inspector.runUntil(signal, 'countReal', this.#plan.states)
-    this.#observed = restored ? { ...counted, findings: combineLosses(counted.findings, restored) } : counted
+    // A reverse migration that is not trusted can still show losses, but a place that it has restored counts as not compared.
+    const evidence = isTrusted ? restored : { ...NOTHING, findings: restored?.findings ?? [] }
+    this.#observed = { ...counted, findings: combineLosses(counted.findings, evidence) }
   }
 
   async #excuseReverted(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<void> {
@@ -148,9 +151,13 @@ export class RealComparison implements AsyncDisposable {
     // What only the rollback would lose is a matter for the rehearsal.
     const confirmed = confirmLosses(findings, restored)
     const isExcusing = countHalting(confirmed) < countHalting(findings)
-    const isDoubtful = isExcusing && (await this.#inspector.runUntil(signal, 'mayHaveCopy', this.#plan.states))
+    const isDoubtful = isExcusing && (await this.#mayHaveCopy(signal))
     const doubted = findings.map((one) => (one.halts ? { cause: NO_REVERT, ...one } : one))
     this.#observed = { ...this.#observed, findings: isDoubtful ? doubted : confirmed }
+  }
+
+  #mayHaveCopy(signal: AbortSignal): Promise<boolean> {
+    return this.#inspector.runUntil(signal, 'mayHaveCopy', this.#plan.states)
   }
 
   /** Compares the old data with what the reverse migration makes of the new data. Returns undefined if it has none, or has failed. */

@@ -93,7 +93,9 @@ function isRaised(old: Column, next: Column | undefined, { columns }: Table): st
   if (VERSION_NAME.test(old.name)) named.push('(SELECT count(*) FROM pg_temp.was) = 1')
   const values = [`${now(next)}::text`, was(old)]
   const areNumbers = values.map((one) => `${one} ~ '${VERSION_NUMBER.source}'`).join(' AND ')
-  const isHigher = values.map((one) => `string_to_array(${one}, '.')::numeric[]`).join(' > ')
+  const isHigher = values
+    .map((one) => `string_to_array(trim(regexp_replace(${one}, '[^0-9]+', ' ', 'g')), ' ')::numeric[]`)
+    .join(' > ')
   return `CASE WHEN (${['false', ...named].join(' OR ')}) AND ${areNumbers} THEN ${isHigher} ELSE false END`
 }
 

@@ -8,7 +8,7 @@ import type { Outcome } from '../coverage.ts'
 import { CONTENT, groupOf } from '../responses/fields.ts'
 import { explainUnreadable, hasSameJournals, type Inventory, objectFiles } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
-import { describeLostContents, hasRecords } from './plain-files.ts'
+import { countFileRecords, describeLostContents, hasRecords } from './plain-files.ts'
 import { listLostStores } from './segment-files.ts'
 import { Tally } from './tally.ts'
 
@@ -54,6 +54,12 @@ function indexMixUps(before: Inventory, after: Inventory): (file: string, copies
   const kept = new Set(after.files)
   const vacated = new Set(before.files.filter((file) => !kept.has(file)).map(identify))
   return (file, copies) => copies.map(identify).every((name) => name !== identify(file) && vacated.has(name))
+}
+
+/** Counts the records in a group of files, as far as their formats show them. */
+export function countRecords(state: Inventory, group: string): number {
+  const paths = state.files.filter((file) => groupOf(file) === group).map((file) => pathOf(state, file))
+  return paths.reduce((sum, path) => sum + countFileRecords(path), 0)
 }
 
 /** A service adds to its logs at every start, and they may be large, so only their sizes count. A rotation explains any loss. */

@@ -422,7 +422,7 @@ function sortFiles(root: string, reading: Reading, selection: Selection): Sorted
   return { ...sorted, gaps: [...sorted.gaps, ...skipped.values()] }
 }
 
-function sumCollections(all: readonly Collection[]): Collection {
+export function sumCollections(all: readonly Collection[]): Collection {
   const filled = new Map<string, number>()
   for (const [column, count] of all.flatMap((one) => [...one.filled]))
     filled.set(column, (filled.get(column) ?? 0) + count)

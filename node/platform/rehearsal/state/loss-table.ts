@@ -38,12 +38,13 @@ export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject
   unit === 'row' && BOOKKEEPING.some((one) => one.test(subject))
 
 /** PostgreSQL reads these two patterns as well. */
-export const VERSION_NAME = /^_*((schema|db|data|database|format|app)[_ .-]?)?version$/i
-export const VERSION_NUMBER = /^[0-9]+([.][0-9]+)*$/
+export const VERSION_NAME =
+  /^_*((schema|db|data|database|format|app)[_ .-]?)?version$|^(last_?)?migrat(ed|ion)(_?(at|time))?$/i
+export const VERSION_NUMBER = /^[0-9][0-9.:TZ+ -]*$/
 /** In a table of settings, the name of a setting is in the first column, or follows an id. */
 export const NAMING_COLUMNS = 2
 
-/** An application without a migration tool notes the version of its format somewhere in its data, and raises it. */
+/** An application without a migration tool notes the version of its format, or the time of its last migration, somewhere in its data, and raises it. */
 export function isRaisedVersion(name: unknown, was: unknown, now: unknown): boolean {
   if (!VERSION_NAME.test(String(name))) return false
   if (![was, now].every((one) => VERSION_NUMBER.test(String(one)))) return false

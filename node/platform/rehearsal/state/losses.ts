@@ -8,9 +8,9 @@ import { type Finding, isDeclared, type OwnChange, splitByFile, type Unit, witho
 import type { CollectionCounts, Gap } from '../report.ts'
 import { namedPaths } from '../responses/fields.ts'
 import { compareEntries } from './compared-entries.ts'
-import { compareFiles } from './compared-files.ts'
+import { compareFiles, countRecords } from './compared-files.ts'
 import { compareTables, findSuccessor } from './compared-tables.ts'
-import { type Collection, findUnread, type Inventory } from './inventory.ts'
+import { type Collection, type CountedTable, findUnread, type Inventory, sumCollections } from './inventory.ts'
 import { judgeChange, judgeConstraints } from './loss-table.ts'
 import { findTruncated } from './truncated-values.ts'
 
@@ -48,9 +48,19 @@ export function compareCounts(before: Inventory, after: Inventory): Pick<Outcome
   return { findings, gaps: [...before.gaps, ...unread, ...emptied.gaps] }
 }
 
+/** Tables of one name count together, so that rows may move between databases. But a backup must not make up for missing rows. */
+function withBackupsApart(before: Inventory, after: Inventory): Inventory {
+  const tables = [...after.databases.values()].flat()
+  const kept = new Set(tables.flatMap(({ file, name }) => (before.databases.has(file) ? name : [])))
+  const countedAs = ({ file, name }: CountedTable): string =>
+    kept.has(name) && !before.databases.has(file) ? `${name} in new databases` : name
+  const rows = [...Map.groupBy(tables, countedAs)].map(([name, some]) => ({ ...sumCollections(some), name }))
+  return { ...after, collections: [...after.collections.filter(({ unit }) => unit !== 'row'), ...rows] }
+}
+
 /** Finds what is certainly lost in a migration that may have changed the format of the data. */
 export function compareConverted(before: Inventory, after: Inventory): Outcome {
-  const counted = compareCounts(before, after)
+  const counted = compareCounts(before, withBackupsApart(before, after))
   const truncated = findTruncated(before, after)
   const findings = truncated.findings.filter((one) => !counted.findings.some((other) => isSameChange(one, other)))
   return joinOutcomes([counted, { ...truncated, findings }])
@@ -61,6 +71,10 @@ function findShrunk(before: Inventory, after: Inventory): Finding[] {
   const was = byKey(before)
   const now = byKey(after)
   const countGained = (one: Collection): number => one.count - (was.get(keyOfCollection(one))?.count ?? 0)
+  const gainedRecords = after.collections.reduce(
+    (sum, one) => sum + (one.unit === 'file' ? 0 : Math.max(0, countGained(one))),
+    0
+  )
   const countFilled = (state: typeof was, keys: readonly string[], field: string): number =>
     keys.reduce((sum, key) => sum + (state.get(key)?.filled.get(field) ?? 0), 0)
   /** A field that no longer exists may have a new name. @param keys the old collection, and then the one to which data has moved */
@@ -79,7 +93,12 @@ function findShrunk(before: Inventory, after: Inventory): Finding[] {
     const observed = { subject, unit, count, of }
     const couldHold = (other: Unit) => (unit === 'file' ? of === 1 || other === 'file' : other !== 'file')
     const hasRoom = (gained: number) => (next === undefined ? gained >= count : gained === count)
-    const homes = after.collections.filter((one) => couldHold(one.unit) && hasRoom(countGained(one)))
+    // If only a part has moved, the format is still the old one.
+    const hasFields = (one: Collection) =>
+      next === undefined || [...old.filled.keys()].every((field) => one.filled.has(field))
+    const homes = after.collections.filter((one) => couldHold(one.unit) && hasRoom(countGained(one)) && hasFields(one))
+    const hasLostRecords = () => unit === 'file' && countRecords(before, subject) > gainedRecords
+    if (homes.every((one) => one.unit !== 'file') && hasLostRecords()) return judgeChange('gone', observed)
     const emptied = homes.map((one) => (one.unit === unit ? findEmptied(old, key, keyOfCollection(one)) : []))
     if (emptied.some(({ length }) => length === 0)) return judgeChange('moved', observed)
     return emptied[0] ?? judgeChange('gone', observed)

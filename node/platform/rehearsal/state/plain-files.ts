@@ -97,6 +97,15 @@ function readContents(path: string): Contents {
   return contents
 }
 
+/** The records of a JSON file are the items of its longest list at the top. Returns 0 if they cannot be counted. */
+export function countFileRecords(path: string): number {
+  if (statSync(path).size > MAX_PARSED_BYTES) return 0
+  if (JSON_LINES.test(path)) return readContents(path).records
+  const parsed = parseJson(readFileSync(path, 'latin1'))
+  const places = isRecord(parsed) && !Array.isArray(parsed) ? Object.values(parsed) : [parsed]
+  return places.reduce<number>((most, one) => Math.max(most, Array.isArray(one) ? one.filter(isRecord).length : 0), 0)
+}
+
 function countMissing(was: ArrayLike<number>, now: ArrayLike<number>): number {
   const present = Float64Array.from(now).sort()
   let at = 0

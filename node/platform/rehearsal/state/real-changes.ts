@@ -192,7 +192,7 @@ export class RealChanges {
   }
 
   /**
-   * Whether the migration may have put a copy of the old data aside. A `revert` that brings such a copy back restores everything, but
+   * Whether the migration may have put a copy of the old data aside. A reverse migration that brings such a copy back restores everything, but
    * only by discarding all later writes. A file that replaces one that is gone is the data itself.
    */
   mayHaveCopy(): boolean {

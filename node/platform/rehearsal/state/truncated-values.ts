@@ -15,7 +15,7 @@ import { type CountedTable, type Inventory, objectFiles, openCopy, queryCounts, 
 import { judgeChange } from './loss-table.ts'
 import { Tally } from './tally.ts'
 
-/** A shorter start may be a code, as "fem" is for "female". */
+/** A shorter start of a word may be a code, as "fem" is for "female". */
 const MIN_KEPT = 8
 const MAX_PARSED_BYTES = 16 * 1024 * 1024
 const ELLIPSIS = /(…|\.\.\.)$/
@@ -28,18 +28,21 @@ function isCut(was: unknown, values: readonly unknown[]): boolean {
   const strings = values.map(String)
   return strings.some((one, at) => {
     const start = one.replace(ELLIPSIS, '')
-    if (start.length < MIN_KEPT || !was.startsWith(start)) return false
+    const isLongEnough = start.length >= MIN_KEPT || was[start.length] === ' '
+    if (start === '' || !isLongEnough || !was.startsWith(start)) return false
     const others = strings.toSpliced(at, 1).join()
     return (was.slice(start.length).match(WORD) ?? []).some((word) => !others.includes(word))
   })
 }
 
+const startOf = (text: string): string => text.slice(0, MIN_KEPT).split(' ', 1)[0]!
+
 /** Returns the paths of the old value whose strings are cut short. They may have other paths in the new value. */
 function listCutPaths(was: unknown, now: unknown): string[] {
-  const byStart = Map.groupBy(listLeaves(now), (one) => String(one).slice(0, MIN_KEPT))
+  const byStart = Map.groupBy(listLeaves(now), (one) => startOf(String(one)))
   const all = [...byStart.values()].flat()
   const isLost = (one: unknown): boolean => {
-    const alike = typeof one === 'string' ? byStart.get(one.slice(0, MIN_KEPT)) : undefined
+    const alike = typeof one === 'string' ? byStart.get(startOf(one)) : undefined
     return isCut(one, alike ?? []) && isCut(one, all)
   }
   return [...columnsOf(was)].flatMap(([path, column]) => (column.some(isLost) ? [path] : []))
@@ -81,7 +84,7 @@ function findInTable(before: Inventory, after: Inventory, table: CountedTable): 
   const values = back.columns.map((one) => `y.${quoted(one)}`).join()
   const countCut = (column: string): string => {
     const was = `x.${quoted(column)}`
-    const mayBeCut = `typeof(${was}) = 'text' AND length(${was}) > ${MIN_KEPT}`
+    const mayBeCut = `typeof(${was}) = 'text'`
     const isKept = back.columns.includes(column) ? `${was} IS y.${quoted(column)} COLLATE BINARY` : '0'
     return `total(CASE WHEN ${mayBeCut} AND NOT (${isKept}) THEN is_cut(${was}, ${values}) END)`
   }

@@ -401,6 +401,15 @@ describe('L55: the comparison of real data', () => {
         assert.match(findings[0]!.cause!, /outdated copy/)
       })
 
+    it('does not trust that of a hand-written migration which may only bring back a copy', async () => {
+      const migrate: Step = (path, state) => {
+        cpSync(path('shop.db'), path('shop.bak'))
+        apply(state, 'DELETE FROM notes WHERE id = 1')
+      }
+      const roundTrip = reverting((path) => renameSync(path('shop.bak'), path('shop.db')))
+      assert.deepEqual((await compare(migrate, { ...HAND_WRITTEN, roundTrip })).halting, ['lost:table:notes 1/2'])
+    })
+
     it('trusts one that turns a new file into the one that it has replaced, or that has only left a log', async () => {
       const migrate: Step = (path) => {
         writeFileSync(path('docs/diary.gz'), gzipSync(readFileSync(path('docs/diary.txt'))))
@@ -475,6 +484,7 @@ describe('L55: the comparison of real data', () => {
     for (const [what, migrated, isLoss] of [
       ['cuts a string short', { 'loan/a': { text: 'Dear Ann, the', at: 1 } }, true],
       ['shortens a string that it renames', { 'loan/a': { body: 'Dear Ann, the…' } }, true],
+      ['keeps only the first words of a string', { 'loan/a': { first: 'Dear', last: 'Ann' } }, true],
       ['splits a string', { 'loan/a': { greeting: 'Dear Ann', text: 'the rent is due on Friday' } }, false],
       ['keeps a preview next to a string', { 'loan/a': { text: 'Dear Ann, the', whole: text } }, false],
       ['moves a string to a new entry', { 'loan/a': { text: 'Dear Ann, the' }, 'debt/a': text }, false],
@@ -483,6 +493,25 @@ describe('L55: the comparison of real data', () => {
       it(`${isLoss ? 'halts' : 'passes'} a hand-written migration that ${what}`, async () => {
         const { halting } = await compare(store(migrated), { ...HAND_WRITTEN, served: store({ 'loan/a': { text } }) })
         assert.deepEqual(halting, isLoss ? ['changed:prefix:loan/:text 1/1'] : [])
+      })
+
+    for (const [target, halting] of [
+      ['archive (id, text, zip, extra)', []],
+      ['owners (id, name, zip, extra)', ['lost:table:notes 1/2']]
+    ] as const)
+      it(`${halting.length > 0 ? 'halts' : 'passes'} one that replaces a row with one in ${target}`, async () => {
+        const migrate = `CREATE TABLE ${target}; INSERT INTO ${target} SELECT * FROM notes WHERE id = 2; DELETE FROM notes WHERE id = 2`
+        assert.deepEqual((await compare(migrate, HAND_WRITTEN)).halting, halting)
+      })
+
+    for (const rows of ['(1)', '(1), (2)'])
+      it(`counts the rows ${rows} against the two records of a JSON file that is gone`, async () => {
+        const migrate: Step = (path, state) => {
+          rmSync(path('loan.json'))
+          apply(state, `CREATE TABLE loans (id); INSERT INTO loans VALUES ${rows}`)
+        }
+        const served = write('loan.json', '{"loans":[{"id":1},{"id":2}]}')
+        assert.equal((await compare(migrate, { ...HAND_WRITTEN, served })).halting.length, rows === '(1)' ? 1 : 0)
       })
 
     it('halts one that cuts short a value in a table, one in a JSON file, and a plain file', async () => {
@@ -533,6 +562,12 @@ describe('L55: the comparison of real data', () => {
   const json = (value: unknown): Step => write('uploads/a.json', JSON.stringify(value))
   for (const [what, served, migrate, isLoss] of [
     ['in a table of settings', SETTINGS, "UPDATE total SET text = '10' WHERE name != 'loan'", false],
+    [
+      'as the time of a migration',
+      json({ migratedAt: '2026-01-09T10:00:00Z' }),
+      json({ migratedAt: '2027-01-08T09:00:00Z' }),
+      false
+    ],
     ['together with another setting', SETTINGS, "UPDATE total SET text = '10'", true],
     ['in a table of its own', ONE_VERSION, 'UPDATE total SET version = 2', false],
     ['in one of several rows', `${ONE_VERSION}, (2)`, 'UPDATE total SET version = 3 WHERE version = 1', true],
