@@ -5,6 +5,7 @@
  */
 
 import { createHash } from 'node:crypto'
+import { performance } from 'node:perf_hooks'
 import { z } from 'zod'
 import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'

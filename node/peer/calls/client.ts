@@ -2,6 +2,7 @@
  * The calling end of a wire (SPEC N8, N9). It multiplexes calls, applies credit-based flow control, enforces deadlines, and
  * determines the outcome of each call if the wire breaks.
  */
+import { performance } from 'node:perf_hooks'
 import { CallError, type CallErrorName, type Executed, nameOf } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { Call } from '../../base/encoding/call.ts'

@@ -4,6 +4,8 @@
  */
 
 import { createHash, randomUUID } from 'node:crypto'
+// The global `performance` is a getter, which V8 looks up at each use. Every file on the path of a call therefore imports it.
+import { performance } from 'node:perf_hooks'
 import { setTimeout as delay } from 'node:timers/promises'
 import { CallError, nameOf, notExecuted } from '../../../src/errors.ts'
 import type { Connectivity } from '../../../src/overlay/routing/candidate-order.ts'

@@ -1,4 +1,5 @@
 /** The serving end of a wire (SPEC N8, N9). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
+import { performance } from 'node:perf_hooks'
 import { CallError, notExecuted, Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CallSignal, CallWait, ReceivedCall } from '../../base/encoding/call.ts'

@@ -6,6 +6,7 @@
  */
 
 import type { EventEmitter } from 'node:events'
+import { performance } from 'node:perf_hooks'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../../src/overlay/batch.ts'

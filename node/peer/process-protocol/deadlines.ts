@@ -1,4 +1,5 @@
 /** Timeouts for requests to hosted processes and for calls. */
+import { performance } from 'node:perf_hooks'
 import { CallError, type Executed, notExecuted } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { HostCall } from './host.ts'

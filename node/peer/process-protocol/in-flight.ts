@@ -5,6 +5,8 @@
  * every batch of calls, and each discarded table points to its successor. Once one discarded table is promoted to the old
  * generation, minor collections can no longer free the later tables or the calls in them.
  */
+import { performance } from 'node:perf_hooks'
+
 const FIRST_PLACES = 64
 const MOST_PLACES = 4096
 

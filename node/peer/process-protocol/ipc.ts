@@ -3,6 +3,7 @@
  * and many requests can be in flight in both directions. Messages are CBOR frames, and all messages of one event loop turn are
  * written together. An `Encoded` value is passed through without decoding if it is the last argument or the response.
  */
+import { performance } from 'node:perf_hooks'
 import type { Duplex } from 'node:stream'
 import { CallError, decodeError, type Executed, encodeError, INTERRUPTIONS, Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'

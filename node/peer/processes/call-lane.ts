@@ -6,6 +6,7 @@
  * Each object has two lanes: one for methods that take the object's lock, and one for concurrent methods, which must not queue
  * behind the locking methods.
  */
+import { performance } from 'node:perf_hooks'
 import { CallError, notExecuted } from '../../../src/errors.ts'
 import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import type { HostCall } from '../process-protocol/host.ts'

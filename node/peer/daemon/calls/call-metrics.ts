@@ -3,6 +3,7 @@
  * load of the whole peer is measured only while a schedule depends on it, and is reported when it crosses a threshold.
  */
 
+import { performance } from 'node:perf_hooks'
 import { CallError } from '../../../../src/errors.ts'
 import { CallWindow, WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'

@@ -2,6 +2,7 @@
  * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
+import { performance } from 'node:perf_hooks'
 import { getOrInsert } from '../../../../src/caches.ts'
 import { attempt, CallError, nameOf, notExecuted, Refusal } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'

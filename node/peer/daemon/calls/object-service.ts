@@ -3,6 +3,7 @@
  * object is being upgraded or restarted.
  */
 
+import { performance } from 'node:perf_hooks'
 import { CallError, notExecuted } from '../../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import {
