@@ -30,8 +30,8 @@ function isCut(was: unknown, values: readonly unknown[]): boolean {
     const start = one.replace(ELLIPSIS, '')
     const isLongEnough = start.length >= MIN_KEPT || was[start.length] === ' '
     if (start === '' || !isLongEnough || !was.startsWith(start)) return false
-    const others = strings.toSpliced(at, 1).join()
-    return (was.slice(start.length).match(WORD) ?? []).some((word) => !others.includes(word))
+    const others = strings.toSpliced(at, 1).join().toLowerCase()
+    return (was.slice(start.length).match(WORD) ?? []).some((word) => !others.includes(word.toLowerCase()))
   })
 }
 
