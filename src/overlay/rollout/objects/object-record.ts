@@ -93,17 +93,16 @@ export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): An
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
     const awaits = state.phase.name === 'waiting' ? decision.awaitedMembers : undefined
-    const facts: Omit<ReportedWait, 'kind'> = {
-      ...(until !== undefined && { until: toSeconds(until) }),
-      ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
-      ...(isHeld && { endedBy: 'operator' }),
-      ...(needsApproval && { needsApproval }),
-      ...(isLaunching && { isLaunching }),
-      ...(hasFailed && { hasFailed }),
-      ...(isHidden && { peers: reason.peers?.slice(0, MAX_AWAITED) ?? [] }),
-      ...(awaits && { awaits })
-    }
-    if (Object.keys(facts).length > 0) waits = { ...waits, [state.object]: { kind, ...facts } }
+    const wait: ReportedWait = { kind }
+    if (until !== undefined) wait.until = toSeconds(until)
+    if (deadline !== undefined) wait.deadline = toSeconds(deadline)
+    if (isHeld) wait.endedBy = 'operator'
+    if (needsApproval) wait.needsApproval = needsApproval
+    if (isLaunching) wait.isLaunching = isLaunching
+    if (hasFailed) wait.hasFailed = hasFailed
+    if (isHidden) wait.peers = reason.peers?.slice(0, MAX_AWAITED) ?? []
+    if (awaits) wait.awaits = awaits
+    if (Object.keys(wait).length > 1) waits = { ...waits, [state.object]: wait }
   }
   return isSameJson(waits, annex.waits) ? annex : changedFields(annex, { waits })
 }
