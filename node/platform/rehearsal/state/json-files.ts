@@ -20,6 +20,9 @@ const CHECKSUM_DIGITS = 13
 /** A checksum cannot tell an added item from a changed one. Files up to this size are parsed for that. */
 const MAX_PARSED_BYTES = 16 * 1024 * 1024
 
+/** An object with more new keys than this is a map, whose keys are data. */
+const MAX_RENAMED = 8
+
 /** Reads the tokens of a file. It keeps only the current token and the rest of the current chunk. */
 class Tokens implements Disposable {
   readonly #file: number
@@ -159,15 +162,29 @@ export function readChecksums(file: string, original?: Checksums, encoding?: str
   }
 }
 
-/** Whether a value has all of an older one's values. Objects may have further keys, lists further items, and blanks may be filled. */
+/** Whether a value has all of an older one's values. Objects may have further or renamed keys, lists further items, and blanks may be filled. */
 export function keepsJson(was: unknown, now: unknown): boolean {
   if (was === now || was === null || was === '') return true
   if (!isRecord(was)) return changedPaths(was, now, false).length === 0
   if (!isRecord(now) || Array.isArray(was) !== Array.isArray(now)) return false
-  if (!Array.isArray(was) || !Array.isArray(now)) return Object.keys(was).every((key) => keepsJson(was[key], now[key]))
+  if (!Array.isArray(was) || !Array.isArray(now)) return keepsFields(was, now)
   let found = 0
   for (const item of now) if (found < was.length && keepsJson(was[found], item)) found += 1
   return found === was.length
+}
+
+/** A field that is gone counts as renamed if a new field has its value. Each new field stands in for one at most. */
+function keepsFields(was: Record<string, unknown>, now: Record<string, unknown>): boolean {
+  let added: string[] | undefined
+  return Object.keys(was).every((key) => {
+    if (keepsJson(was[key], now[key])) return true
+    // A key that is an id is itself a value.
+    if (Object.hasOwn(now, key) || withoutId(key) !== key) return false
+    added ??= Object.keys(now).filter((one) => !Object.hasOwn(was, one))
+    const at = added.length > MAX_RENAMED ? -1 : added.findIndex((one) => keepsJson(was[key], now[one]))
+    if (at >= 0) added.splice(at, 1)
+    return at >= 0
+  })
 }
 
 /** Like `keepsJson`, but a migration often moves the whole value under a key, next to a version number. */

@@ -161,6 +161,11 @@ const LOSSES: [what: string, migrate: Step, halting: string[]][] = [
   ['an overwritten upload', write('uploads/b.png', '\x89GIF'), ['changed:uploads/ 1/2']],
   ['a truncated text file', write('docs/diary.txt', 'monday\n'), ['changed:docs/diary.txt 1/1']],
   ['a YAML file without a value', write('docs/state.yaml', 'owner: ann\nbalance:\n'), ['changed:docs/state.yaml 1/1']],
+  [
+    'a JSON key that is renamed without its value',
+    write('uploads/a.json', '{"sum":0,"items":[1,2]}'),
+    ['changed:uploads/:total 1/2']
+  ],
   ['a truncated log', write('logs/payments.log.1', 'paid'), ['changed:logs/ 1/3']],
   [
     'each deleted file that the code names',
@@ -241,6 +246,7 @@ const CORRECT: [what: string, migrate: Step][] = [
   ],
   ['a field whose values move to another one', write('orders/due.csv', 'who,cents,old\ncy,1,75\nann,2,2500\nbo,3,\n')],
   ['JSON Lines with another layout', write('orders/paid.jsonl', '{ "cents": 5, "by": "ann", "at": 1 }\r\n')],
+  ['a JSON file with a renamed key', write('uploads/a.json', '{"sum":1,"items":[1,2]}')],
   ['a JSON file with more items', write('uploads/a.json', '{"items": [1, 2, 3], "total": 1}')],
   [
     'a rotated CSV file',
