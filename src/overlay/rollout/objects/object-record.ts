@@ -93,7 +93,7 @@ export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): An
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
     const awaits = state.phase.name === 'waiting' ? decision.awaitedMembers : undefined
-    const wait: ReportedWait = { kind }
+    const wait: { -readonly [Field in keyof ReportedWait]: ReportedWait[Field] } = { kind }
     if (until !== undefined) wait.until = toSeconds(until)
     if (deadline !== undefined) wait.deadline = toSeconds(deadline)
     if (isHeld) wait.endedBy = 'operator'
