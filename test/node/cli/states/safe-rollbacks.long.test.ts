@@ -138,14 +138,19 @@ describe('the rollback of an application', function () {
 
   it('Q40: is left out of the rehearsal of a late host, where it would say nothing about the release', async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
-    const settings = 'revert: echo reverted > tables.txt'
-    await fleet.start('a', { sandbox: undefined })
+    const settings = 'revert: cp $UPSTART_PREVIOUS_CODE/tables tables.txt\nrehearse: all'
+    for (const name of ['a', 'b']) await fleet.start(name, { sandbox: undefined })
     await deploy(release('first', { tables: 'books', settings }))
+    await untilRuns(1, 'a', 'b')
     await fleet.upstart('hold a', 'a')
-    for (const name of ['loans', 'text']) await deploy(release(name, { tables: 'books loans', settings }), '--for 1s')
+    // A rollback restores only a release that some host has served.
+    for (const [at, tables] of ['books loans', 'books loans fees'].entries()) {
+      await deploy(release(`release ${at + 2}`, { tables, settings }), '--for 1s')
+      await untilRuns(at + 2, 'b')
+    }
     await fleet.upstart('unhold a')
     await untilRuns(3, 'a')
-    const result = fleet.status().peers[0]!.rehearsals!['Web']!
+    const result = fleet.status('a').peers.find(({ self }) => self)!.rehearsals!['Web']!
     assert.deepEqual([result.version, result.isIrreversible, result.isReversible], [3, undefined, false])
   })
 })
