@@ -68,3 +68,6 @@ function isDiskFull(directory: string): boolean {
     removeFile(file)
   }
 }
+
+/** Returns a name as an identifier of SQL. */
+export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`

@@ -184,7 +184,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const { listOutdated, watchLaterRows } = await import('./reverted-writes.ts')
     const listShrunk = watchLaterRows(directory, lastChange, expected, this.#newer.application)
     return () => {
-      const lost = [...listShrunk(), ...listOutdated(original, directory, this.#paths.data, lastChange)]
+      const lost = [...listShrunk(), ...listOutdated(original, directory, this.#paths, lastChange)]
       if (lost.length > 0)
         throw new Error(`"revert" would discard what was written since the release: ${listPaths(lost)}`)
     }

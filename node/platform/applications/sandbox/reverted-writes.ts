@@ -2,12 +2,16 @@
  * Finds the writes that a `revert` has discarded although the restored version could hold them (SPEC Y32). It may drop what is in new
  * tables and columns. But one that brings back a backup, or a table that `migrate` has put aside, drops everything since the release.
  */
-import { join, matchesGlob } from 'node:path'
+import type { Stats } from 'node:fs'
+import { join, matchesGlob, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import type { Application } from '../../../../src/upgrade/application/application.ts'
+import type { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
+import { bytePath, shownPath } from '../../../base/files/byte-paths.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
+import { walk } from '../../../base/files/held-directory.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { readRecord, statusOf } from '../../../library/program/installation-record.ts'
-import { listData, quoted } from '../../rehearsal/state/inventory.ts'
 import type { MigratedData } from './application-record.ts'
 import type { Columns } from './sqlite-columns.ts'
 
@@ -61,28 +65,36 @@ export function watchLaterRows(
     })
 }
 
+/** Lists the regular files by their relative paths. A name that is not UTF-8 is left out, because it could not be opened again. */
+function listFiles(root: string, isWanted: (path: string) => boolean): Map<string, Stats> {
+  const relativeTo = (path: string): string => relative(root, shownPath(path))
+  const entries = [...walk(root, (path) => !isWanted(relativeTo(path)))]
+  const files = entries.filter(({ path, status }) => status.isFile() && bytePath(shownPath(path)) === path)
+  return new Map(files.map(({ path, status }) => [relativeTo(path), status]))
+}
+
 /** Lists the files that the service has written since the migration, and that `revert` has replaced with a copy from before. */
 export function listOutdated(
   original: string,
   reverted: string,
-  data: readonly string[],
+  paths: ApplicationPaths,
   { at }: MigratedData
 ): string[] {
-  const served = listData(original, data).files
-  const wasWritten = (file: string): boolean =>
-    [file, `${file}-wal`].some((one) => (served.get(one)?.mtimeMs ?? 0) > at)
-  const written = [...listData(reverted, data).files].filter(
-    ([file, { size }]) => size >= MIN_COPY_BYTES && wasWritten(file)
-  )
-  if (written.length === 0) return []
+  const isData = (path: string): boolean => paths.isData(path) || paths.containsData(path)
+  const served = listFiles(original, isData)
+  const changedAt = (file: string): number => served.get(file)?.mtimeMs ?? 0
+  const replaced = [...listFiles(reverted, isData)].filter(([file, { size, mtimeMs }]) => {
+    const wasWritten = Math.max(changedAt(file), changedAt(`${file}-wal`)) > at
+    return wasWritten && size >= MIN_COPY_BYTES && Math.abs(mtimeMs - changedAt(file)) >= 1
+  })
+  if (replaced.length === 0) return []
   const shipped = readRecord(original).files
-  const older = [...listData(original).files].filter(
-    ([file, { mtimeMs }]) => mtimeMs <= at && !Object.hasOwn(shipped, file)
+  const older = [...listFiles(original, (path) => !Object.hasOwn(shipped, path))].filter(
+    ([, { mtimeMs }]) => mtimeMs <= at
   )
   const bySize = Map.groupBy(older, ([, { size }]) => size)
-  return written.flatMap(([file, { size, mtimeMs }]) => {
-    const isUntouched = Math.abs(mtimeMs - (served.get(file)?.mtimeMs ?? 0)) < 1
-    const copies = isUntouched ? [] : (bySize.get(size) ?? []).filter(([other]) => other !== file)
+  return replaced.flatMap(([file, { size }]) => {
+    const copies = (bySize.get(size) ?? []).filter(([other]) => other !== file)
     if (copies.length === 0) return []
     const hash = sha256OfFile(join(reverted, file))
     return copies.some(([other]) => sha256OfFile(join(original, other)) === hash) ? file : []

@@ -6,6 +6,7 @@ import { errorMessage, unlessCode } from '../../../../src/error-codes.ts'
 import { withoutTrailingSlash } from '../../../../src/upgrade/application/application-paths.ts'
 import { openReadable } from '../../../base/files/held-directory.ts'
 import { readJournalMode } from '../../../base/sqlite/file-format.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
 
 /** This runs during the downtime, so it looks at no more entries than this. Databases are rarely as deep in the tree as uploads. */
@@ -72,7 +73,7 @@ export function listLastRowids(directory: string, data: readonly string[], log: 
     try {
       using database = new DatabaseSync(join(directory, path), { readOnly: true })
       const readLast = (table: string): string => {
-        const query = `SELECT CAST(coalesce(max(_rowid_), 0) AS TEXT) AS last FROM "${table.replaceAll('"', '""')}"`
+        const query = `SELECT CAST(coalesce(max(_rowid_), 0) AS TEXT) AS last FROM ${quoted(table)}`
         return String(database.prepare(query).get()!['last'])
       }
       const tables = database.prepare(ROWID_TABLES).all()

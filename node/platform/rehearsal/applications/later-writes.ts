@@ -12,9 +12,10 @@ import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { copyInto } from '../../../base/files/mirror.ts'
 import { removeTreeSync } from '../../../base/files/removed-trees.ts'
 import { checkRoom } from '../../../base/files/state-files.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { readMigration } from '../../applications/sandbox/application-record.ts'
 import { groupOf } from '../responses/fields.ts'
-import { isDatabase, listJournals, objectFiles, openCopy, queryCounts, quoted, walkFiles } from '../state/inventory.ts'
+import { isDatabase, listJournals, objectFiles, openCopy, queryCounts, walkFiles } from '../state/inventory.ts'
 
 /** The differences in one table, or in the files of one entry at the top of the application's directory. */
 export interface LaterWrites {

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { getOrInsert } from '../../../../src/caches.ts'
-import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
+import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { comparePlace, joinOutcomes, type Outcome, placeOf } from '../coverage.ts'
 import { type Finding, MAX_EXAMPLES, mergeFindings } from '../findings.ts'
 import { changedPaths, isRecord, parseJson } from '../responses/fields.ts'
@@ -14,7 +14,6 @@ import {
   objectFiles,
   openCopy,
   queryCounts,
-  quoted,
   ROWID,
   rowsOf
 } from './inventory.ts'

@@ -15,7 +15,7 @@ import { readFully, sha256OfFile } from '../../../base/files/file-contents.ts'
 import { lacksSpace } from '../../../base/os/system-errors.ts'
 import type { RowidRange } from '../../../base/sqlite/changed-rows.ts'
 import { filesOf, STATE_FILE } from '../../../base/sqlite/object-state.ts'
-import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
+import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { fingerprint, RECORD, readRecord } from '../../../library/program/installation-record.ts'
 import { ALL_DATA, explainError, placeOf, type Why } from '../coverage.ts'
 import { isDeclared, type Unit } from '../findings.ts'
@@ -118,7 +118,6 @@ export const findUnread = ({ gaps }: Inventory, table: string): Gap | undefined 
   gaps.find(({ kind, name, reason }) => kind === 'table' && name === table && reason !== DAMAGED.reason)
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
-export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
 /** Selects the class's own entries, without side rows and without the entries of adapters. */
 export const ownEntries = (table: string): string => `${table}.space = 'object' AND ${table}.key < '${RESERVED}'`
 

@@ -18,7 +18,7 @@ import { ChangedRows, type RowidRange } from '../../../base/sqlite/changed-rows.
 import { DatabasePages } from '../../../base/sqlite/database-pages.ts'
 import { LARGE_DATABASE_BYTES, readJournalMode, readJournalState } from '../../../base/sqlite/file-format.ts'
 import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
-import { sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
+import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { WrittenPages } from '../../../base/sqlite/written-pages.ts'
 import { readRecord } from '../../../library/program/installation-record.ts'
 import { MIGRATION_RECORD, readMigration } from '../../applications/sandbox/application-record.ts'
@@ -36,7 +36,6 @@ import {
   objectFiles,
   openCopy,
   queryCounts,
-  quoted,
   type Reading,
   ROWID,
   type Selection,

@@ -3,7 +3,8 @@
  * migration, so a renamed column stays renamed. That may break the old code, but it loses no data.
  */
 import type { DatabaseSync } from 'node:sqlite'
-import { quoted, rowsOf, type Table } from './inventory.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
+import { rowsOf, type Table } from './inventory.ts'
 
 /** The present name of each column that still exists, by its old name. */
 export type Columns = ReadonlyMap<string, string>

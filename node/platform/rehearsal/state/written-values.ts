@@ -9,20 +9,13 @@ import type { DatabaseSync } from 'node:sqlite'
 import { getOrInsert } from '../../../../src/caches.ts'
 import { hasSameTime } from '../../../base/files/file-attributes.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { explainError, placeOf, type Why } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
 import type { Gap } from '../report.ts'
 import { CONTENT, columnsOf, groupOf, isRecord, parseJson, ROOT, scalarKey, shortened } from '../responses/fields.ts'
 import { isComputed, withoutRoundingError } from '../responses/numbers.ts'
-import {
-  explainUnreadable,
-  hasSameJournals,
-  type Inventory,
-  objectFiles,
-  openCopy,
-  quoted,
-  type Table
-} from './inventory.ts'
+import { explainUnreadable, hasSameJournals, type Inventory, objectFiles, openCopy, type Table } from './inventory.ts'
 import { readChecksums } from './json-files.ts'
 
 /** What was written to one column of a table, or to one field of a group of files. */

@@ -59,7 +59,7 @@ describe('L55: a random migration of entries', () => {
     [20, ''],
     [400, ' @long']
   ] as const)
-    it(`halts if and only if it cuts a string short, in ${numRuns} states${tag}`, () => {
+    it(`halts if and only if it cuts a string short, in ${numRuns} states${tag}`, async () => {
       const property = fc.property(fc.noShrink(fc.noBias(fc.nat())), (seed) => {
         const root = mkdtempSync(join(tmpdir(), 'upstart-converted-'))
         try {
@@ -68,6 +68,6 @@ describe('L55: a random migration of entries', () => {
           rmSync(root, { recursive: true })
         }
       })
-      fc.assert(property, { numRuns })
+      await fc.assert(property, { numRuns })
     }).timeout(300_000)
 })
