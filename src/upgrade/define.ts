@@ -558,7 +558,8 @@ function classDefinition(
   const isNew = version === 1 || input.new === true
   const misplaced = (
     ['becomes', 'transform', 'undo', 'ways', 'future', 'past', 'simulate', ...TESTING_FIELDS] as const
-  ).find((field) => input[field] !== undefined)
+  ).find((field) => field !== 'examples' && input[field] !== undefined)
+  // The invariants of a new class are asked too, which may take examples.
   if (isNew && misplaced !== undefined) {
     const why = version === 1 ? 'every class of version 1 is new' : 'the class is new'
     refuseClass(name, `${why}, so it cannot have "${misplaced}"`, 'remove that field')
