@@ -90,6 +90,8 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
   #held: HeldMessage | undefined
   /** A message whose hold has ended. It arrives before the next timer fires. */
   #late: HeldMessage | undefined
+  /** Starts a call that is to begin at the same moment as the next one. */
+  #startFirst: (() => void) | undefined
   #calls: PeerCall[] = []
   #ownCalls: Trace['ownCalls'] = []
   #writes = 0
@@ -166,8 +168,13 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const answer = Promise.withResolvers<Value>()
     // The call may fail before anything awaits it. Its error is reported by `#respond`.
     answer.promise.catch(() => undefined)
-    const run = (): Promise<void> => {
+    const start = (): void => {
+      this.#startFirst = undefined
       answer.resolve(this.#answer(call))
+    }
+    const run = (): Promise<void> => {
+      if (overlap.part === 'start') this.#startFirst = start
+      else start()
       return codeClock.hurry(0)
     }
     // `#step` would let the message through, because a client awaits it.
@@ -189,7 +196,10 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
   }
 
   async #respond(call: ClientCall, answer: () => Promise<Value>): Promise<Response> {
-    const response = await this.#step(describeCall(call), call.seed, answer)
+    const response = await this.#step(describeCall(call), call.seed, () => {
+      this.#startFirst?.()
+      return answer()
+    })
     // To a client of the group, a peer that is down is an outcome like any other.
     const isDown = response.kind === 'none' && response.obstacle === 'unavailable'
     return isDown ? { kind: 'error', label: '', text: response.text, route: '' } : response
@@ -205,7 +215,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     return this.#held?.isHolding === true
   }
 
-  async pass(jumpsMs: readonly number[], seed: number): Promise<Response> {
+  async pass(jumpsMs: readonly number[], seed: number, isEager = false): Promise<Response> {
     const late = this.#late
     this.#late = undefined
     if (late !== undefined)
@@ -216,7 +226,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const wasHolding = this.isHolding
     for (const ms of jumpsMs) {
       this.#jumps += 1
-      const response = await this.#step('a timer', seed * JUMP_SEEDS + this.#jumps, () => jump(ms))
+      const response = await this.#step('a timer', seed * JUMP_SEEDS + this.#jumps, () => jump(ms, isEager))
       if (response.kind === 'none' || this.isHolding !== wasHolding) return response
     }
     return NOTHING
@@ -240,7 +250,13 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const writes = this.objects.reduce((sum, { node }) => sum + node.writes, 0)
     // The writes to files are not counted.
     const hasWritten = writes !== this.#writes || this.#around.directory !== undefined
-    const trace = { calls: this.#calls, ownCalls: this.#ownCalls, changed, hasWritten }
+    const trace = {
+      calls: this.#calls,
+      ownCalls: this.#ownCalls,
+      changed,
+      hasWritten,
+      writes: Math.abs(writes - this.#writes)
+    }
     this.#calls = []
     this.#ownCalls = []
     this.#writes = writes

@@ -23,6 +23,9 @@ const EXACT_RUNS = 64
 /** Once `EXACT_RUNS` is exceeded, each interval or newly set timer skips ahead by this fraction of the remaining time. */
 const SKIPPED_SHARE = 0.25
 
+/** A timeout up to this delay may be one that renews itself. A longer one is taken for an expiry. */
+const PERIODIC_MS = 60_000
+
 interface Timer {
   dueMs: number
   delayMs: number
@@ -109,10 +112,14 @@ export const codeClock: GroupClock = {
 /**
  * Moves the clock ahead at once, and fires each timer that is due once, as a process does after it was suspended. The cost does not
  * depend on the length of the jump or of the intervals.
+ * @param isEager whether the periodic timers fire even if they are not due
  */
-export async function jump(ms: number): Promise<void> {
+export async function jump(ms: number, isEager = false): Promise<void> {
   const nowMs = present!.nowMs + ms
-  const due = [...waiting].filter(([, { dueMs }]) => dueMs <= nowMs).sort(([, a], [, b]) => a.dueMs - b.dueMs)
+  const isEarly = ({ isInterval, delayMs }: Timer): boolean => isEager && (isInterval || delayMs <= PERIODIC_MS)
+  const due = [...waiting]
+    .filter(([, timer]) => timer.dueMs <= nowMs || isEarly(timer))
+    .sort(([, a], [, b]) => a.dueMs - b.dueMs)
   present = { nowMs, looks: 0 }
   for (const [key, timer] of due) {
     // As in a real process, an error that the callback throws is uncaught.

@@ -22,7 +22,7 @@ export class HeldMessage {
 
   /** Returns undefined if a message passes. Otherwise, it resolves with whether the message was held to the end. */
   intercept(from: Placed, part: Hold['part']): Promise<boolean> | undefined {
-    if (from !== this.#hold.from || part !== this.#hold.part) return undefined
+    if (part !== this.#hold.part || (this.#hold.do === 'hold' && from !== this.#hold.from)) return undefined
     if (this.isHolding || this.#isAwaited || this.#skips-- > 0) return undefined
     return new Promise((resume) => {
       this.#resume = resume

@@ -34,6 +34,8 @@ import {
   type PairedRuns,
   playPair
 } from './group-laws.ts'
+import { LongGenerator } from './long-histories.ts'
+import { LongComparison } from './long-laws.ts'
 import { findSupplier } from './lost-fields.ts'
 import { RaceGenerator } from './races.ts'
 import { EXPLORATION_SHARE, Explorer, explore, nameOf, type Script, titleOf } from './scripts.ts'
@@ -100,6 +102,10 @@ const CROSS_SHARE = 0.05
 const REREAD_SHARE = 0.04
 const LARGE_SHARE = 0.04
 const UNUSUAL_SHARE = 0.1
+/** The shares of the short histories, and of the long ones, each of which also runs with disturbances. */
+const SHORT_SHARE = 0.8
+const LONG_SHARE = 0.1
+const UNUSUAL_LONG_SHARE = 0.01
 const MIN_EXTRA = 6
 /** The budget up to which those run, so that slow code still gets some of them. */
 const EXTENDED_BUDGET = 1.15
@@ -162,6 +168,23 @@ class GroupSearch {
     this.#countResponses(runs)
     for (const call of listPeerCalls(runs.mixed)) this.#countTraffic(call)
     if (assessed.state.length + assessed.fields.length > 0) await this.#examineDifference(runs)
+  }
+
+  /** Compares the previous version with the new one in long histories. @param count the number of histories */
+  async examineLong(generate: () => Promise<GroupHistory[]>, count: number, mayGoOn: () => boolean): Promise<void> {
+    const comparison = new LongComparison(this.#setup)
+    for (let made = 0; made + comparison.cost < count && mayGoOn(); made++) {
+      const histories = await generate()
+      if (histories.length === 0) return
+      for (const history of histories) {
+        const runs = await playPair(this.#setup, history)
+        this.#countResponses(runs)
+        const violation = await comparison.findViolation(runs)
+        if (violation !== undefined) return void this.findings.push(this.#describe.differentState(violation))
+        // Each call that does not return costs seconds.
+        if ([runs.mixed, runs.uniform].some(({ failure }) => failure?.obstacle === 'waits')) return
+      }
+    }
   }
 
   /** Tests that each version reads what the clients of the other have written, and that the forms keep their laws on it. */
@@ -366,8 +389,33 @@ async function tryUnusualValues(search: GroupSearch, generator: UpgradeGenerator
   }
 }
 
+/** @returns a function that examines long histories, with a share of the histories and a budget of their own */
+function prepareLong(search: GroupSearch, explorer: Explorer, init: GroupCheckInit) {
+  const draws = new Generator(init.seed + 4)
+  const generator = new LongGenerator(init.setup, draws, explorer)
+  const hasInvariants = init.setup.objects.some(({ service }) => service.invariants.old.length > 0)
+  const isCallable = (call: ClientCall): boolean =>
+    !explorer.isDetail(call) && !explorer.obstacles.has(titleOf(call.object.service, call.method.name, call.level))
+  const isCompared = (call: ClientCall): boolean =>
+    isCallable(call) && !call.object.service.changes.has(call.method.name)
+  const generate = async (isUnusual: boolean): Promise<GroupHistory[]> => {
+    // After a declared change, only the invariants can be compared.
+    const compared = hasInvariants && draws.chance(0.7) ? [] : await generator.next('old', isCompared, isUnusual)
+    return compared.length === 0 && hasInvariants ? await generator.next('old', isCallable, isUnusual) : compared
+  }
+  return (share: number, budget: number, isUnusual = false): Promise<void> => {
+    const limit = init.usedBudget() + budget
+    return search.examineLong(
+      () => generate(isUnusual),
+      Math.ceil(init.histories * share),
+      () => mayGoOn(search, init, limit)
+    )
+  }
+}
+
 export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
-  const { setup, histories, usedBudget, progress } = init
+  const { setup, usedBudget, progress } = init
+  const histories = Math.ceil(init.histories * SHORT_SHARE)
   const draws = new Generator(init.seed)
   const explorer = new Explorer(setup, draws, init.excluded)
   const scripts = await explore(explorer, init)
@@ -375,6 +423,8 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   const races = new RaceGenerator(setup, new Generator(init.seed + 2), explorer, scripts)
   const search = new GroupSearch(setup, draws)
   search.reportHangs(explorer)
+  const tryLong = prepareLong(search, explorer, init)
+  await tryLong(LONG_SHARE, 0.3)
   for (let made = 0; made < histories && !search.hasFailed; made++) {
     const history = generator.next()
     if (history === undefined) break
@@ -399,6 +449,7 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
     init.beginLarge()
     await tryLargeValues(search, explorer, draws, init)
     await tryUnusualValues(search, generator, init)
+    await tryLong(UNUSUAL_LONG_SHARE, 0.05, true)
   }
   const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
   const { findings, compared, intended } = search

@@ -1,6 +1,7 @@
 /** Describes what the check of a group has found, with the peer, the version and the adapter of each call. */
 
 import { formatCount } from '../../format.ts'
+import { exactDuration } from '../../schedule/duration.ts'
 import {
   argumentsText,
   clipped,
@@ -19,7 +20,7 @@ import {
   type GroupRun,
   type GroupService,
   type GroupStep,
-  isFault,
+  isDisturbance,
   isUpgraded,
   listClientCalls,
   listPeerCalls,
@@ -48,7 +49,7 @@ export interface BrokenInvariant {
 }
 
 const RACE_ADVICE =
-  'A client has called while the sender awaited a reply. After an await, read the state again, and change only what was sent.'
+  'A client has called while a method was awaiting something. After an await, read the state again, and change only what was sent.'
 const RECIPE = 'docs/tasks/migrations.md#keep-new-fields-in-entries-that-are-sent-on'
 /** The number of different calls between objects that are shown for one step. */
 const MAX_NESTED = 4
@@ -110,7 +111,8 @@ function nestedRows(calls: readonly PeerCall[]): Finding['history'] {
   return more === 0 ? shown : [...shown, { step: `  … ${formatCount(more, 'more call')}`, responses: [] }]
 }
 
-function eventText(step: Exclude<GroupStep, ClientCall>): string {
+/** @param disturbance the last one before the step */
+function eventText(step: Exclude<GroupStep, ClientCall>, disturbance: GroupStep | undefined): string {
   switch (step.do) {
     case 'cut':
       return `*${step.peer} becomes unreachable*`
@@ -121,11 +123,13 @@ function eventText(step: Exclude<GroupStep, ClientCall>): string {
     case 'hold':
       return `*a ${step.part === 'calls' ? 'message from' : 'reply to'} ${step.from.service.name} on ${step.from.peer} will be late*`
     case 'overlap':
-      return '*the next call returns only after the one that follows it*'
+      return step.part === 'start'
+        ? '*the next two calls begin at the same moment*'
+        : `*a ${step.part === 'calls' ? 'message' : 'reply'} is held during the next calls*`
     case 'wait':
-      return '*a day passes*'
+      return `*${exactDuration(step.ms)} later*`
     case 'heal':
-      return '*the network recovers*'
+      return disturbance?.do === 'overlap' ? '*the overlapping calls finish*' : '*the network recovers*'
     case 'move':
       return `*${step.object.service.name} on ${step.object.peer} ${step.phase === 'new' ? 'upgrades' : 'rolls back'}*`
   }
@@ -150,14 +154,14 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
     const own =
       step.do === 'call'
         ? callRow(step, running.get(step.object) ?? step.object.service.levels.old)
-        : { step: eventText(step), responses: [] }
+        : { step: eventText(step, steps.slice(0, at).findLast(isDisturbance)), responses: [] }
     return [own, ...nestedRows(mixed.traces[at]!.calls)]
   })
   const ofReads = new Set([...mixed.nested.values()].flat())
   const late = mixed.traces[steps.length]?.calls.filter((call) => !ofReads.has(call)) ?? []
   if (read === undefined && late.length === 0) return rows
-  const recovery = steps.findLast((step) => isFault(step) || step.do === 'heal')?.do ?? 'heal'
-  const event = recovery === 'hold' ? 'the late message arrives' : 'the network recovers'
+  const recovery = steps.findLast((step) => isDisturbance(step) || step.do === 'heal')?.do ?? 'heal'
+  const event = recovery === 'hold' || recovery === 'overlap' ? 'the late message arrives' : 'the network recovers'
   const isNew = read?.object.service.isAdded === true
   const end = last === 'new' ? 'all peers upgrade' : 'all peers roll back'
   const ending = `${recovery === 'heal' ? '' : `${event}, and then `}${isNew ? 'time passes' : end}`
@@ -167,12 +171,12 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
 
 function adviseCache(violation: Violation): string | undefined {
   const { call } = violation.spot
-  if (!isCached(violation, call)) return undefined
+  if (violation.history.pace !== undefined || !isCached(violation, call)) return undefined
   return `The new version repeats an outdated response to ${call.method.name} without asking the other peers, even a day later. Make its cache expire, or clear it also after a write through another peer.`
 }
 
-const adviseRace = (...runs: GroupRun[]): string | undefined =>
-  runs.flatMap(listPeerCalls).some(({ held }) => held !== undefined) ? RACE_ADVICE : undefined
+const adviseRace = ({ steps }: GroupHistory): string | undefined =>
+  steps.some((step) => step.do === 'hold' || step.do === 'overlap') ? RACE_ADVICE : undefined
 
 export function describeBrokenInvariant({
   history,
@@ -195,7 +199,7 @@ export function describeBrokenInvariant({
     rule: 'invariant',
     text: `the invariant ${read.method.name}() on ${read.object.peer} ${result}${isInherited ? inherited : ''}`,
     history: listRows(history, [run], read),
-    fix: isCorrected ? 'Real data may already break it, so repair that data.' : (adviseRace(run) ?? advice),
+    fix: isCorrected ? 'Real data may already break it, so repair that data.' : (adviseRace(history) ?? advice),
     declare: []
   }
 }
@@ -225,6 +229,10 @@ export class GroupFindings {
       return `${response?.kind === 'value' ? 'returns ' : ''}${responseText(response)}`
     }
     const callers = listClientCalls(history).some(({ asOld }) => asOld !== undefined) ? 'peers and clients' : 'peers'
+    // A long history reads what many writes have left, so declaring the read would only move the finding to the next one.
+    const writes =
+      history.pace === undefined ? [] : listClientCalls(history).filter(({ method }) => method.kind === 'mutator')
+    const suspects = [...writes.filter(({ method }) => method !== call.method), call]
     return {
       owner,
       what: `${clientCallText(call)} on ${call.object.peer} ${result(mixed)}, but it ${result(uniform)} if all ${callers} run version ${version}`,
@@ -232,7 +240,9 @@ export class GroupFindings {
         className: owner.name,
         isOfGroup: true as const,
         history: listRows(history, [mixed, uniform], history.reads.includes(call) ? call : undefined),
-        declare: owner === call.object.service ? [call.method.name] : []
+        declare: [
+          ...new Set(suspects.filter(({ object }) => object.service === owner).map(({ method }) => method.name))
+        ]
       }
     }
   }
@@ -253,7 +263,7 @@ export class GroupFindings {
       text: `the outcome of calls between peers depends on when they ${moments}: ${what}${doubt}`,
       fix:
         adviseCache(violation) ??
-        adviseRace(violation.mixed, violation.uniform) ??
+        adviseRace(history) ??
         advisePlacement(violation) ??
         `${isInFlight ? inFlight : ''}Compare the arguments and the replies above with what each version expects.`
     }

@@ -44,6 +44,8 @@ export interface ClientCall extends ChainCall {
   readonly object: Placed
   /** The method of the previous version that the mixed run calls instead, as an old client would. */
   readonly asOld?: ChainMethod
+  /** The new strings that the call returned when it was generated, by their path. Later calls pass on what it returns there now. */
+  issued?: ReadonlyMap<string, string> | undefined
 }
 
 /** One background message of an object, or its reply, is late. It arrives after the last step, and no client ever waits for it. */
@@ -53,13 +55,22 @@ export interface Hold {
   readonly from: Placed
   /** The number of the object's messages that pass first. */
   readonly skips: number
-  /** Whether time passes while the message is held, so that later messages arrive first. */
+}
+
+/**
+ * In a long history, the next message between any two objects is late, or its reply is. It arrives at the next step that is no call,
+ * and a client may wait for it. With the part `start`, the next two calls begin at the same moment instead.
+ */
+export interface Overlap extends Pick<Hold, 'skips'> {
+  readonly do: 'overlap'
+  readonly part: Hold['part'] | 'start'
+  /** Whether timers fire between the calls, so that later messages arrive first. */
   readonly isOvertaken: boolean
 }
 
-/** The next call awaits a late message, and returns only after the call that follows it. No law can compare such a history. */
-export interface Overlap extends Pick<Hold, 'part' | 'from' | 'skips'> {
-  readonly do: 'overlap'
+export interface Wait {
+  readonly do: 'wait'
+  readonly ms: number
 }
 
 export type Fault =
@@ -77,7 +88,7 @@ export interface GroupMove {
   readonly phase: Phase
 }
 
-export type GroupStep = ClientCall | GroupMove | Fault | Overlap | { readonly do: 'heal' | 'wait' }
+export type GroupStep = ClientCall | GroupMove | Fault | Overlap | Wait | { readonly do: 'heal' }
 
 export interface GroupHistory {
   /** The phase of all objects in the uniform run. The clients are written for that version. */
@@ -87,6 +98,14 @@ export interface GroupHistory {
   readonly last: Phase
   /** The calls of observers that reveal the final state. */
   readonly reads: readonly ClientCall[]
+  /** Is set in a long history, and says how time passes after each write. */
+  readonly pace?: Pace
+}
+
+export interface Pace {
+  readonly jumpsMs: readonly number[]
+  /** Whether the periodic timers fire at every jump, so that their intervals do not matter. */
+  readonly isEager: boolean
 }
 
 /** An object, and the version that it was running at the time of a call. */
@@ -122,6 +141,8 @@ export interface Trace {
   /** Identifies the code that has run for the methods in `changes`. */
   readonly changed: Map<string, string>
   readonly hasWritten: boolean
+  /** The number of writes to the stores. */
+  readonly writes: number
 }
 
 /** A group that runs the packed code. If that code fails, its methods return the failure as a response instead of throwing. */
@@ -136,7 +157,7 @@ export interface RunningGroup {
   setFault(fault: Fault | undefined): void
   readonly isHolding: boolean
   /** Advances the clock in jumps, until a message gets held. The timers that are due fire once after each jump. */
-  pass(jumpsMs: readonly number[], seed: number): Promise<Response>
+  pass(jumpsMs: readonly number[], seed: number, isEager?: boolean): Promise<Response>
   /** The longest delay of a timer that is set. */
   readonly longestTimerMs: number
   takeTrace(): Trace
@@ -160,6 +181,8 @@ export interface PlayOptions {
   readonly isSlow?: boolean
   /** Whether the clients' calls get other ids and random numbers. */
   readonly isReseeded?: boolean
+  /** Selects other random numbers for the calls, the timers and the starts. @default 0 */
+  readonly luck?: number
   /** Whether a day passes before each read among the steps. */
   readonly delaysReads?: boolean
   /** Whether each start of an object gets other random numbers, as it would on a real peer. */
@@ -186,14 +209,19 @@ export interface GroupRun {
 export const STEP_JUMPS_MS = [200, 800, 4_000, 10_000, 15_000]
 /** The jumps after the last fault has ended, which must outlast a back-off. */
 const RECOVERY_JUMPS_MS = [...STEP_JUMPS_MS, 30_000, 60_000, 120_000]
-/** The jumps after a step while a message is overtaken. Those of two steps stay below the timeout of a call. */
-const OVERTAKING_JUMPS_MS = [200, 800, 2_000]
+/** Little time passes, so that a cached entry outlives many steps, and the steps of an overlap stay below the timeout of a call. */
+export const BRISK: Pace = { jumpsMs: [200, 800, 1_000], isEager: true }
+export const MAX_OVERLAPPING = 4
 const LONG_BACKOFF_MS = 1_800_000
-const LONGEST_INTERVAL_MS = 86_400_000
+export const LONGEST_INTERVAL_MS = 86_400_000
 const SLOWER = 4
 const OTHER_SEED = 7_919
 
 export const isFault = (step: GroupStep): step is Fault => ['cut', 'lose', 'hold'].includes(step.do)
+export const isDisturbance = (step: GroupStep): boolean => isFault(step) || step.do === 'overlap'
+/** Whether a disturbance is under way before the step at an index. */
+export const isDisturbed = (steps: readonly GroupStep[], at: number): boolean =>
+  (steps.slice(0, at).findLast((step) => isDisturbance(step) || step.do === 'heal')?.do ?? 'heal') !== 'heal'
 export const isRemote = ({ from, to }: PeerCall): boolean => to !== undefined && to.object !== from.object
 export const isUpgraded = ({ levels }: GroupService): boolean => levels.old !== levels.new
 export const versionAt = ({ versions }: GroupService, level: number): number => versions[level]!.version
@@ -203,6 +231,23 @@ export const listPeerCalls = ({ traces }: GroupRun): PeerCall[] => traces.flatMa
 /** Returns the steps that take all upgraded objects to a phase. */
 export const listMoves = ({ objects }: GroupSetup, phase: Phase): GroupMove[] =>
   objects.filter(({ service }) => isUpgraded(service)).map((object) => ({ do: 'move', object, phase }))
+
+/** Returns the calls that ask the invariants of one version of a class on every peer. */
+export function listInvariantReads({ objects }: GroupSetup, service: GroupService, side: 'old' | 'new'): ClientCall[] {
+  const level = service.levels[side]
+  const methods = service.versions[level]!.methods.filter(({ name }) => service.invariants[side].includes(name))
+  return objects
+    .filter((object) => object.service === service)
+    .flatMap((object) => methods.map((method) => ({ do: 'call', object, level, method, args: [], seed: 1 }) as const))
+}
+
+export const isInvariant = ({ object: { service }, method }: ClientCall): boolean =>
+  [...service.invariants.old, ...service.invariants.new].includes(method.name)
+
+export function isTrue({ responses }: GroupRun, read: ClientCall): boolean {
+  const response = responses.get(read)
+  return response?.kind === 'value' && response.value === true
+}
 
 /** Whether the clients of the previous version can still read the state after the upgrade. */
 export function hasOldObservers({ versions, levels }: GroupService): boolean {
@@ -239,6 +284,18 @@ export function keepDeclared(value: Value, given: readonly ValueType[]): Value {
   return Object.fromEntries(fields)
 }
 
+/** Lists the scalars of a response that are in no list, whose order may vary. */
+export function listFields(value: Value, path = ''): [path: string, value: Value][] {
+  if (!isRecord(value)) return Array.isArray(value) ? [] : [[path, value]]
+  return Object.entries(value).flatMap(([name, one]) => listFields(one as Value, `${path}.${name}`))
+}
+
+export function withRenamed(value: Value, names: ReadonlyMap<Value, Value>): Value {
+  if (Array.isArray(value)) return value.map((item) => withRenamed(item, names))
+  if (!isRecord(value)) return names.get(value) ?? value
+  return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, withRenamed(one as Value, names)]))
+}
+
 class Stopped extends Error {}
 
 /** One run of a history. */
@@ -250,11 +307,12 @@ class Player {
   readonly #isMixed: boolean
   readonly #options: PlayOptions
   readonly #seed: number
+  /** The ids that this run has returned in place of those that the steps name. */
+  readonly #renamed = new Map<Value, Value>()
   #pending: Trace[] = []
   #starts = 0
-  #overlap: Overlap | undefined
-  /** Finishes the first call of an overlap. */
-  #finishCall: (() => Promise<void>) | undefined
+  /** The overlap that is under way. `finish` awaits the response to its first call. */
+  #overlap: { step: Overlap; calls: number; finish?: () => Promise<void> } | undefined
 
   constructor(setup: GroupSetup, history: GroupHistory, isMixed: boolean, options: PlayOptions) {
     this.#setup = setup
@@ -262,20 +320,21 @@ class Player {
     this.#history = history
     this.#isMixed = isMixed
     this.#options = options
-    this.#seed = options.isSlow === true ? OTHER_SEED : 1
+    this.#seed = (options.isSlow === true ? OTHER_SEED : 1) + (options.luck ?? 0)
   }
 
   async play(): Promise<void> {
-    const { uniform, steps } = this.#history
+    const { uniform, steps, pace, reads } = this.#history
     try {
       this.#expect(await this.#group.start(this.#seed))
       if (!this.#isMixed && uniform === 'new') await this.#moveAll('new')
       await this.#pass(STEP_JUMPS_MS)
       for (const [at, step] of steps.entries()) {
-        await this.#perform(step, steps[at + 1])
+        await (pace === undefined ? this.#perform(step, steps[at + 1]) : this.#performInLong(step, pace))
         this.#endTrace()
       }
-      await this.#finish()
+      await this.#endOverlap()
+      if (pace === undefined || reads.length > 0) await this.#finish()
     } catch (error) {
       if (!(error instanceof Stopped)) throw error
     } finally {
@@ -286,31 +345,54 @@ class Player {
 
   async #perform(step: GroupStep, next: GroupStep | undefined): Promise<void> {
     const group = this.#group
-    const overlap = this.#overlap
-    this.#overlap = step.do === 'overlap' ? step : undefined
-    if (step.do === 'overlap') return
     if (isFault(step)) return group.setFault(step)
-    const startsTwoCalls = step.do === 'call' && next?.do === 'call'
-    if (overlap !== undefined && startsTwoCalls) return await this.#begin(step, overlap)
     const isRead = step.do === 'call' && step.method.kind === 'observer'
-    const isDelayed = isRead && this.#options.delaysReads === true
-    if (isDelayed || step.do === 'wait') await this.#pass([LONGEST_INTERVAL_MS, ...STEP_JUMPS_MS])
-    if (step.do === 'heal') group.setFault(undefined)
-    else if (step.do === 'call') await this.#call(step)
-    else if (step.do === 'move') await this.#move(step.object, this.#isMixed ? step.phase : this.#history.uniform)
-    await this.#finishCall?.()
-    this.#finishCall = undefined
+    if (isRead && this.#options.delaysReads === true) await this.#pass([LONGEST_INTERVAL_MS, ...STEP_JUMPS_MS])
+    await this.#take(step)
     const movesTogether = step.do === 'move' && next?.do === 'move'
-    if (group.isHolding) await this.#passWhileHeld(next)
+    // The sender's timer must not fire before a held message arrives, or it would send what the sender is about to lose.
+    if (group.isHolding) await this.#tick(next === undefined ? [] : [1])
     else if (!movesTogether) await this.#pass(STEP_JUMPS_MS)
   }
 
-  /** The sender's timer must not fire before the message arrives, or it would send what the sender is about to lose. */
-  async #passWhileHeld(next: GroupStep | undefined): Promise<void> {
-    const isOvertaken = this.#history.steps.some((step) => step.do === 'hold' && step.isOvertaken)
-    if (isOvertaken) this.#expect(await this.#group.pass(OVERTAKING_JUMPS_MS, this.#seed))
-    // Two calls in one millisecond might get the same id.
-    else if (next !== undefined) this.#expect(await this.#group.pass([1], this.#seed))
+  async #take(step: GroupStep): Promise<void> {
+    if (step.do === 'heal') this.#group.setFault(undefined)
+    else if (step.do === 'call') await this.#call(step)
+    else if (step.do === 'move') await this.#move(step.object, this.#isMixed ? step.phase : this.#history.uniform)
+  }
+
+  /** Reads and rejected calls take no time, which keeps a long history cheap. */
+  async #performInLong(step: GroupStep, { jumpsMs, isEager }: Pace): Promise<void> {
+    const overlap = this.#overlap
+    if (overlap !== undefined && step.do === 'call' && overlap.calls++ < MAX_OVERLAPPING) {
+      const isFirst = overlap.finish === undefined
+      if (isFirst) {
+        const respond = await this.#group.begin(this.#asMade(step), overlap.step)
+        overlap.finish = () => this.#call(step, respond)
+      } else await this.#call(step)
+      // A timer may be due at any moment, so an early one does not make the history unreal.
+      const awaitsTimer = isFirst && overlap.step.part !== 'start' && !this.#group.isHolding
+      const passes = awaitsTimer || (!isFirst && overlap.step.isOvertaken)
+      return await (passes ? this.#tick(isEager ? jumpsMs : BRISK.jumpsMs, true) : this.#tick([1]))
+    }
+    await this.#endOverlap()
+    if (step.do === 'overlap') this.#overlap = { step, calls: 0 }
+    if (isFault(step)) this.#group.setFault(step)
+    await this.#take(step)
+    if (step.do === 'wait') await this.#tick([step.ms], isEager)
+    const hasWritten =
+      step.do === 'call' && step.method.kind === 'mutator' && this.run.responses.get(step)!.kind === 'value'
+    if (hasWritten || ['heal', 'wait', 'move'].includes(step.do)) await this.#tick(jumpsMs, isEager)
+  }
+
+  async #endOverlap(): Promise<void> {
+    await this.#overlap?.finish?.()
+    this.#overlap = undefined
+  }
+
+  /** At least a millisecond passes between two writes, which might otherwise get the same id. */
+  async #tick(jumpsMs: readonly number[], isEager = false): Promise<void> {
+    this.#expect(await this.#group.pass(jumpsMs, this.#seed, isEager))
   }
 
   /** The work in flight is finished before the last upgrades, so that the uniform run never migrates it. */
@@ -334,15 +416,9 @@ class Player {
   }
 
   #asMade(call: ClientCall): ClientCall {
-    const seed = this.#options.isReseeded === true ? call.seed + OTHER_SEED : call.seed
-    return { ...(this.#isMixed ? asMixed(call) : call), seed }
-  }
-
-  async #begin(call: ClientCall, overlap: Overlap): Promise<void> {
-    const respond = await this.#group.begin(this.#asMade(call), overlap)
-    this.#finishCall = () => this.#call(call, respond)
-    // Two calls in one millisecond might get the same id.
-    this.#expect(await this.#group.pass([1], this.#seed))
+    const seed = call.seed + OTHER_SEED * (this.#options.luck ?? Number(this.#options.isReseeded === true))
+    const args = this.#renamed.size === 0 ? call.args : call.args.map((one) => withRenamed(one, this.#renamed))
+    return { ...(this.#isMixed ? asMixed(call) : call), args, seed }
   }
 
   async #call(call: ClientCall, respond = () => this.#group.call(this.#asMade(call))): Promise<void> {
@@ -355,6 +431,10 @@ class Player {
       call,
       isOld ? { ...response, value: keepDeclared(response.value, [call.method.result]) } : response
     )
+    for (const [path, value] of call.issued !== undefined && response.kind === 'value'
+      ? listFields(response.value)
+      : [])
+      if (call.issued!.has(path)) this.#renamed.set(call.issued!.get(path), value)
     this.run.nested.set(call, this.#pending.at(-1)!.calls)
     const isRefused = response.kind === 'none' && ['refused', 'unserved'].includes(response.obstacle)
     if (!isRefused) this.#expect(response)
@@ -394,6 +474,7 @@ class Player {
       calls: parts.flatMap(({ calls }) => calls),
       ownCalls: parts.flatMap(({ ownCalls }) => ownCalls),
       changed: new Map(parts.flatMap(({ changed }) => [...changed])),
+      writes: parts.reduce((sum, { writes }) => sum + writes, 0),
       hasWritten: parts.some(({ hasWritten }) => hasWritten)
     })
   }
@@ -412,6 +493,7 @@ export async function playGroup(
 
 /** The maximum number of candidates that are run while shrinking one history. */
 const MAX_ATTEMPTS = 80
+const MAX_LONG_ATTEMPTS = 200
 
 /** Removes steps as long as the history still shows a fault. The network's faults go first, and then the steps from the end. */
 export async function shortenGroup(
@@ -419,7 +501,7 @@ export async function shortenGroup(
   shows: (history: GroupHistory) => Promise<boolean>
 ): Promise<GroupHistory> {
   let best = history
-  let left = MAX_ATTEMPTS
+  let left = history.pace === undefined ? MAX_ATTEMPTS : MAX_LONG_ATTEMPTS
   const attempt = async (tried: GroupHistory): Promise<void> => {
     const isShorter = tried.steps.length < best.steps.length || tried.last !== best.last
     if (isShorter && left-- > 0 && (await shows(tried))) best = tried
@@ -430,6 +512,15 @@ export async function shortenGroup(
   })
   await attempt(without((step) => isFault(step) || step.do === 'heal'))
   await attempt({ ...without((step) => step.do === 'move' && step.phase === 'undone'), last: 'new' })
+  if (history.pace !== undefined) {
+    // Most steps of a long history do not matter, so they go by kinds and in runs.
+    const kindOf = (step: GroupStep): unknown => (step.do === 'call' ? step.method : step.do)
+    const earlier = best.steps.slice(0, -1)
+    for (const some of Map.groupBy(earlier, kindOf).values()) await attempt(without((one) => some.includes(one)))
+    for (let size = best.steps.length >> 2; size > 1; size >>= 1)
+      for (let at = best.steps.length - 1 - size; at >= 0; at -= size)
+        await attempt({ ...best, steps: best.steps.toSpliced(at, size) })
+  }
   for (let before = Number.POSITIVE_INFINITY; best.steps.length < before;) {
     before = best.steps.length
     for (const step of best.steps.toReversed()) await attempt(without((one) => one === step))

@@ -56,11 +56,11 @@ const shapeOfResponse = (response: Response | undefined): string =>
   response?.kind === 'value' ? shapeOf(response.value) : String(response?.kind)
 
 /** Returns a method that changes on purpose, if the two runs have used different code for it. */
-export function findIntended({ mixed, uniform }: PairedRuns): string | undefined {
+export function findIntended({ mixed, uniform }: PairedRuns, from = 0, to?: number): string | undefined {
   const findOnlyIn = (one: Trace, other: Trace | undefined): string | undefined =>
     [...one.changed].find(([code]) => other?.changed.has(code) !== true)?.[1]
-  for (const [at, trace] of mixed.traces.entries()) {
-    const other = uniform.traces[at]
+  for (const [at, trace] of mixed.traces.slice(from, to).entries()) {
+    const other = uniform.traces[from + at]
     const method = findOnlyIn(trace, other) ?? (other && findOnlyIn(other, trace))
     if (method !== undefined) return method
   }

@@ -19,8 +19,22 @@ export const NAMES = ['ann', 'bob', 'eve', 'kim', 'max', 'zoe']
 const NUMBERS = [1, 2, 3, 5, 10, 20, 100, 500, 1000]
 const DECIMALS = ['1', '2.50', '5.00', '10', '20.00', '100', '500.00']
 const SEPARATORS = ['@', '@', '/', ':']
-const FORMATTED = ['ann@example.com', 'ann bob', 'bob eve eve', '2026-07-01', 'c0ffee00-0000-4000-8000-000000000001']
+const FORMATTED = [
+  'ann@example.com',
+  'ann bob',
+  'bob eve eve',
+  '2026-07-01',
+  '/index.html',
+  'c0ffee00-0000-4000-8000-000000000001'
+]
 const PEER_NAME = /(peer|node|host|zone|shard|member|server|region|target|destination|^to)(id|name)?$/i
+/** An hour, a day and a month after the start of a history, and a little more. Code often rejects a time in the past. */
+export const FUTURE_TIMES_MS = [Date.UTC(2026, 6, 1, 9), Date.UTC(2026, 6, 2, 19), Date.UTC(2026, 7, 10, 19)]
+export const TIME_NAME = /(^at|At|[tT]ime|[dD]ate|[sS]tarts?|[eE]nds?|[uU]ntil|[dD]eadline|[eE]xpires)(Ms)?$/
+/** Periods that begin on these days touch and overlap. */
+export const NEAR_DAYS = ['2026-07-10', '2026-07-11', '2026-07-12', '2026-07-14', '2026-07-17']
+const DAY_NAME = /(date|day|night|checkin|checkout|arrival|departure)$/i
+const PATH_NAME = /(path|url|prefix)s?$/i
 /** A larger number in a response is a timestamp or a total, which could make the code loop for hours if it were passed as a count. */
 const MAX_NUMBER = 10_000
 const MAX_KEPT = 16
@@ -120,7 +134,8 @@ export class GroupValues {
     ] as const
     for (const [values, probability] of sources)
       if (values.length > 0 && draws.chance(probability)) return draws.pick<Scalar>(values)
-    return kind === 'number' ? draws.pick(NUMBERS) : this.#inventString(name)
+    if (kind === 'string') return this.#inventString(name)
+    return draws.pick(TIME_NAME.test(name) && draws.chance(0.5) ? FUTURE_TIMES_MS : NUMBERS)
   }
 
   #inventString(name: string): string {
@@ -130,6 +145,9 @@ export class GroupValues {
     const mayBePeer = PEER_NAME.test(name) ? 0.5 : this.#isInventive ? 0.1 : 0
     if (draws.chance(mayBePeer)) return draws.chance(0.7) ? draws.pick(objects).peer : draws.pick(addresses)
     if (ID_NAME.test(name) && draws.chance(0.5)) return `id${draws.between(100, 999)}`
+    if (DAY_NAME.test(name) && draws.chance(0.7)) return draws.pick(NEAR_DAYS)
+    if (TIME_NAME.test(name) && draws.chance(0.5)) return new Date(draws.pick(FUTURE_TIMES_MS)).toISOString()
+    if (PATH_NAME.test(name) && draws.chance(0.5)) return `/${draws.pick(NAMES)}`
     if (!this.#isInventive || draws.chance(0.3)) return draws.pick(NAMES)
     if (draws.chance(0.4)) return draws.pick([...FORMATTED, ...DECIMALS.slice(0, 2)])
     // An address often names the peer, as in `ann@store-1`.

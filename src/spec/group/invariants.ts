@@ -6,20 +6,26 @@ import { Generator } from '../../prng.ts'
 import { withClientsOf } from './cross-reads.ts'
 import { UpgradeGenerator } from './generated-upgrades.ts'
 import type { GroupCheckInit } from './group-check.ts'
-import { type BrokenInvariant, describeBrokenInvariant, type GroupFinding } from './group-findings.ts'
+import { type BrokenInvariant, describeBrokenInvariant, type GroupFinding, GroupFindings } from './group-findings.ts'
 import {
   type ClientCall,
   type GroupHistory,
   type GroupRun,
   type GroupService,
   type GroupSetup,
+  isInvariant,
+  isTrue,
   isUpgraded,
+  LONGEST_INTERVAL_MS,
   listClientCalls,
+  listInvariantReads,
   listMoves,
   type PlayOptions,
   playGroup,
   shortenGroup
 } from './group-histories.ts'
+import { LongGenerator } from './long-histories.ts'
+import { findRealPace, LongComparison } from './long-laws.ts'
 import { RaceGenerator } from './races.ts'
 import { EXPLORATION_SHARE, Explorer, explore, titleOf } from './scripts.ts'
 import { withOddNumbers, withUnusualContents } from './unusual-values.ts'
@@ -40,19 +46,15 @@ export interface InvariantsReport {
 type Side = GroupHistory['uniform']
 
 const RACE_SHARE = 0.4
-const OVERTAKEN_SHARE = 0.3
-const OVERLAP_SHARE = 0.25
-/** The share of the histories without a race in which a day passes before one step, so that leases and offers expire. */
+/** The numbers of short and of long histories, as shares of those of a group. A long one takes about five times as long. */
+const SHORT_SHARE = 0.5
+const LONG_SHARE = 0.06
+/** The share of the short histories without a race in which a day passes before one step, so that leases and offers expire. */
 const WAIT_SHARE = 0.3
 /** The histories with unusual values come on top of the others. */
 const UNUSUAL_SHARE = 0.5
 /** The share of the histories in which all peers upgrade first, so that only the new code runs. */
 const UPGRADED_SHARE = 0.4
-
-const isTrue = ({ responses }: GroupRun, read: ClientCall): boolean => {
-  const response = responses.get(read)
-  return response?.kind === 'value' && response.value === true
-}
 
 /** Lists the methods that the clients of these histories must not call. An observer would only cost time. */
 function listExcluded({ objects }: GroupSetup, own: GroupService): string[] {
@@ -68,7 +70,7 @@ function listExcluded({ objects }: GroupSetup, own: GroupService): string[] {
 function withWait(history: GroupHistory, draws: Generator): GroupHistory {
   const places = history.steps.flatMap((step, at) => (step.do === 'call' ? [at] : [])).slice(1)
   if (places.length === 0) return history
-  return { ...history, steps: history.steps.toSpliced(draws.pick(places), 0, { do: 'wait' }) }
+  return { ...history, steps: history.steps.toSpliced(draws.pick(places), 0, { do: 'wait', ms: LONGEST_INTERVAL_MS }) }
 }
 
 /** The search for one class. It ends at the first finding that fails the check. */
@@ -83,6 +85,7 @@ class InvariantSearch {
   readonly #draws: Generator
   readonly #names: readonly string[]
   #next: () => GroupHistory | undefined = () => undefined
+  #nextLong: (isUnusual: boolean) => Promise<GroupHistory[]> = async () => []
   #hasEnded = false
 
   constructor({ setup, seed, excluded }: GroupCheckInit, service: GroupService) {
@@ -102,24 +105,62 @@ class InvariantSearch {
     const upgrades = new UpgradeGenerator(setup, draws, explorer, scripts)
     const races = new RaceGenerator(setup, draws, explorer, scripts)
     this.#next = () => {
-      const overlap = draws.chance(OVERLAP_SHARE) ? races.nextOverlap() : undefined
-      if (overlap !== undefined) return overlap
-      const race = draws.chance(RACE_SHARE) ? races.next(draws.chance(OVERTAKEN_SHARE)) : undefined
+      const race = draws.chance(RACE_SHARE) ? races.next() : undefined
       if (race !== undefined) return race
       const history = upgrades.next()
       return history !== undefined && draws.chance(WAIT_SHARE) ? withWait(history, draws) : history
+    }
+    const long = new LongGenerator(setup, draws, explorer)
+    const isCallable = ({ object: { service }, method, level }: ClientCall): boolean =>
+      service === this.service && !init.excluded.has(titleOf(service, method.name, level))
+    this.#nextLong = async (isUnusual) => {
+      const ofOld = this.#hasPrevious && draws.chance(0.7) ? await long.next('old', isCallable, isUnusual) : []
+      return ofOld.length > 0 ? ofOld : await long.next('new', isCallable, isUnusual)
     }
     this.obstacle ??= explorer.failure?.text
   }
 
   /** @param share the share of the histories and of the budget */
   async run({ histories, usedBudget, progress }: GroupCheckInit, share: number, isUnusual: boolean): Promise<void> {
-    for (let made = 0; made < histories * share && usedBudget() < share; made++) {
-      progress(EXPLORATION_SHARE + (made / histories) * (1 - EXPLORATION_SHARE))
+    const count = histories * share * SHORT_SHARE
+    const comparison = new LongComparison(this.#setup)
+    let longCount = 0
+    for (let made = 0; made < count && usedBudget() < share && !this.#hasEnded; made++) {
+      progress(EXPLORATION_SHARE + (made / count) * (1 - EXPLORATION_SHARE))
       const history = this.#next()
-      if (history === undefined || this.#hasEnded) return
+      if (history === undefined) return
       await this.#examine(this.#adapt(isUnusual ? this.#vary(history) : history))
+      if (this.#hasEnded || longCount + comparison.cost > (made * LONG_SHARE) / SHORT_SHARE) continue
+      longCount += 1
+      for (const one of await this.#nextLong(isUnusual)) if (!this.#hasEnded) await this.#examineLong(one, comparison)
     }
+  }
+
+  async #examineLong(history: GroupHistory, comparison: LongComparison): Promise<void> {
+    const mixed = await playGroup(this.#setup, history, 'mixed')
+    if (mixed.failure !== undefined) return
+    const probe = listClientCalls(history).find((one) => isInvariant(one) && !isTrue(mixed, one))
+    if (probe === undefined) return this.#count(history, mixed)
+    for (const end of [history.steps.indexOf(probe), undefined]) {
+      const steps = history.steps.slice(0, end).filter((step) => step.do !== 'call' || !isInvariant(step))
+      if (!this.#hasEnded) await this.#examine({ ...history, steps, reads: this.#listReads(this.#names, 'new') })
+    }
+    if (this.#hasEnded || history.uniform === 'new') return
+    const uniform = await playGroup(this.#setup, history, 'uniform')
+    const violation = await comparison.findViolation({ history, mixed, uniform })
+    if (violation === undefined || !isInvariant(violation.spot.call)) return
+    this.findings.push(new GroupFindings(this.#setup.objects).differentState(violation))
+    this.#hasEnded = true
+  }
+
+  get #hasPrevious(): boolean {
+    return !this.service.isAdded && this.#setup.objects.some(({ service }) => isUpgraded(service))
+  }
+
+  #count(history: GroupHistory, { responses }: GroupRun): void {
+    this.histories += 1
+    for (const call of listClientCalls(history))
+      if (call.method.kind === 'mutator' && responses.get(call)!.kind === 'value') this.mutators.add(call.method.name)
   }
 
   #vary(history: GroupHistory): GroupHistory {
@@ -141,11 +182,7 @@ class InvariantSearch {
   }
 
   #listReads(names: readonly string[], side: Side): ClientCall[] {
-    const level = this.service.levels[side]
-    const methods = this.service.versions[level]!.methods.filter(({ name }) => names.includes(name))
-    return this.#setup.objects
-      .filter(({ service }) => service === this.service)
-      .flatMap((object) => methods.map((method) => ({ do: 'call', object, level, method, args: [], seed: 1 }) as const))
+    return listInvariantReads(this.#setup, this.service, side).filter(({ method }) => names.includes(method.name))
   }
 
   async #examine(history: GroupHistory): Promise<void> {
@@ -156,9 +193,7 @@ class InvariantSearch {
       this.#hasEnded = run.failure.obstacle === 'waits' && run.responses.has(history.reads[0]!)
       return
     }
-    this.histories += 1
-    for (const call of listClientCalls(history))
-      if (run.responses.get(call)!.kind === 'value') this.mutators.add(call.method.name)
+    this.#count(history, run)
     for (const name of new Set(history.reads.filter((read) => !isTrue(run, read)).map(({ method }) => method.name)))
       if (!this.#hasEnded) await this.#report({ ...history, reads: this.#listReads([name], 'new') })
   }
@@ -168,7 +203,9 @@ class InvariantSearch {
     if (found === undefined || (found.isCorrected && this.findings.length > 0)) return
     const shows = async (one: GroupHistory): Promise<boolean> =>
       (await this.#judge(one))?.isCorrected === found.isCorrected
-    const confirmed = await this.#judge(await shortenGroup(history, shows), { isFresh: true })
+    const short = await shortenGroup(history, shows)
+    const real = short.pace === undefined ? short : await findRealPace(short, shows)
+    const confirmed = real && (await this.#judge(real, { isFresh: true }))
     if (confirmed === undefined) return
     this.findings.push(describeBrokenInvariant(confirmed))
     this.#hasEnded = !confirmed.isCorrected
@@ -182,12 +219,11 @@ class InvariantSearch {
     }
     const { run, read } = await play(history, 'mixed')
     if (read === undefined) return undefined
-    const hasPrevious = !this.service.isAdded && this.#setup.objects.some(({ service }) => isUpgraded(service))
     // An adapter would bring in the code of the other version, so the clients change too.
     // If the previous version lacks the invariant, the new one is asked about what the previous one has left.
     const last = this.service.invariants.old.includes(read.method.name) ? 'old' : 'new'
     const old = { ...withClientsOf('old', history), last, reads: this.#listReads([read.method.name], last) } as const
-    const isInherited = hasPrevious && (await play(old, 'uniform')).read !== undefined
+    const isInherited = this.#hasPrevious && (await play(old, 'uniform')).read !== undefined
     const isCorrected = isInherited && (await play(withClientsOf('new', history), 'uniform')).read === undefined
     return { history, run, read, isInherited, isCorrected }
   }

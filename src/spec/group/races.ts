@@ -14,7 +14,6 @@ import {
   isRemote,
   listClientCalls,
   listMoves,
-  type Overlap,
   type PeerCall,
   type Placed
 } from './group-histories.ts'
@@ -45,9 +44,6 @@ const sendsFrom = ({ traffic }: Write, sender: Placed): PeerCall[] =>
 /** A method may also start a message without awaiting it, which a script cannot tell from one that it awaits. */
 const listMessages = (write: Write): PeerCall[] => (queues(write) ? write.background : write.traffic).filter(isRemote)
 
-const listAwaited = ({ traffic, background }: Write): PeerCall[] =>
-  traffic.filter((one) => isRemote(one) && !background.includes(one))
-
 function isRelated(first: Write, { call }: Write): boolean {
   const named = listLeaves([first.call.args, ...listMessages(first).map(({ args }) => args)])
   return listLeaves(call.args).some((leaf) => typeof leaf === 'string' && named.includes(leaf))
@@ -57,7 +53,6 @@ export class RaceGenerator {
   readonly #setup: GroupSetup
   readonly #draws: Generator
   readonly #explorer: Explorer
-  readonly #writes: readonly Write[]
   readonly #senders: readonly Write[]
   readonly #related: readonly Omit<Race, 'sender'>[]
 
@@ -70,8 +65,7 @@ export class RaceGenerator {
       return writes.map((one, at) => ({ ...one, script, before: writes.slice(0, at).map(({ call }) => call) }))
     })
     const sends = (one: Write): boolean => listMessages(one).length > 0
-    this.#writes = byScript.flat()
-    this.#senders = this.#writes.filter(sends)
+    this.#senders = byScript.flat().filter(sends)
     this.#related = byScript.flatMap((writes) =>
       writes.flatMap((first, at) => {
         const later = sends(first) ? writes.slice(at + 1) : []
@@ -82,48 +76,18 @@ export class RaceGenerator {
     )
   }
 
-  /**
-   * @param isOvertaken whether the messages of the second call may arrive before the held one
-   * @returns undefined if no write causes a message
-   */
-  next(isOvertaken = false): GroupHistory | undefined {
+  /** @returns undefined if no write causes a message */
+  next(): GroupHistory | undefined {
     const draws = this.#draws
     if (this.#senders.length === 0) return undefined
     const isRelatedRace = this.#related.length > 0 && draws.chance(RELATED_SHARE)
     const { first, second, sender } = isRelatedRace ? this.#pickRelated() : this.#pickSenders()
     const skips = draws.chance(0.7) ? 0 : draws.below(Math.min(sendsFrom(first, sender).length, MAX_SKIPS))
-    const hold: Hold = { do: 'hold', part: draws.chance(0.5) ? 'calls' : 'replies', from: sender, skips, isOvertaken }
+    const hold: Hold = { do: 'hold', part: draws.chance(0.5) ? 'calls' : 'replies', from: sender, skips }
     return this.#compose({ first, second, sender }, hold)
   }
 
-  /**
-   * The second write is made while the client of the first one still waits. It is any write of the same script to the waiting object,
-   * so it may also repeat the first one or an earlier one.
-   * @returns undefined if no client awaits a message
-   */
-  nextOverlap(): GroupHistory | undefined {
-    const draws = this.#draws
-    const waiting = Map.groupBy(
-      this.#senders.filter((one) => listAwaited(one).length > 0),
-      ({ behaviour }) => behaviour
-    )
-    if (waiting.size === 0) return undefined
-    const first = draws.pick(draws.pick([...waiting.values()]))
-    const messages = listAwaited(first)
-    const message = draws.pick(messages)
-    const sender = message.from.object
-    const skips = messages.filter(({ from }) => from.object === sender).indexOf(message)
-    const rivals = this.#writes.filter((one) => one.script === first.script && one.call.object === sender)
-    const related = rivals.filter((one) => isRelated(first, one))
-    const pool = related.length > 0 && draws.chance(0.7) ? related : [first, ...rivals]
-    const rival = draws.pick(draws.pick([...Map.groupBy(pool, ({ call }) => call.method).values()]))
-    // The writes between the two would use up the ids that the rival names.
-    const second = { ...rival, before: [] }
-    const part = draws.chance(0.5) ? 'calls' : 'replies'
-    return this.#compose({ first, second, sender }, { do: 'overlap', part, from: sender, skips })
-  }
-
-  #compose({ first, second, sender }: Race, hold: Hold | Overlap): GroupHistory {
+  #compose({ first, second, sender }: Race, hold: Hold): GroupHistory {
     const draws = this.#draws
     const earlier = new Set([...first.before, ...second.before.filter((one) => one !== first.call)])
     // A call with the seed of an earlier one would have its id.

@@ -84,7 +84,7 @@ function outline(service: GroupService, value: unknown): string {
   return [...new Set(kinds)].sort().join()
 }
 
-function describeBehaviour(call: ClientCall, response: Response, { calls, ownCalls }: Trace): string {
+export function describeBehaviour(call: ClientCall, response: Response, { calls, ownCalls }: Trace): string {
   const { service } = call.object
   const remote = calls.map(({ from, to, method, outcome }) => {
     const result = 'value' in outcome ? outline(from.object.service, outcome.value) : outcome.error
@@ -128,9 +128,10 @@ export class Explorer {
   failure: Failure | undefined
   /** Why the new version does not start on the empty states of a group, if it does not. */
   newFailure: { service: GroupService; failure: Failure } | undefined
+  /** The values of the calls that have had an effect. */
+  readonly accepted = new NamedValues()
   readonly #setup: GroupSetup
   readonly #draws: Generator
-  readonly #accepted = new NamedValues()
   /** How often each behaviour was seen. */
   readonly #behaviours = new Map<string, number>()
   readonly #prefixes = { old: [] as Prefix[], new: [] as Prefix[] }
@@ -155,7 +156,7 @@ export class Explorer {
     )
   }
 
-  isInternal({ object, method }: ClientCall): boolean {
+  isInternal({ object, method }: Pick<ClientCall, 'object' | 'method'>): boolean {
     return method.kind === 'mutator' && this.internal.has(nameOf(object.service, method.name))
   }
 
@@ -200,7 +201,7 @@ export class Explorer {
     this.#values = new GroupValues(
       this.#setup,
       draws,
-      this.#accepted,
+      this.accepted,
       hasLargeValues ? new LargeValues(draws, sizes, MAX_ITEMS) : undefined
     )
     this.#calls = []

@@ -62,7 +62,9 @@ describe('Q50: the invariants of the author', function () {
     assert.deepEqual(outline(await project.check(transfer('-1'))), [true])
     const report = await project.check(transfer('before - 1 - this.balance(from)'))
     assert.deepEqual(outline(report), [false, 'broken invariant'])
-    assert.ok(report.findings[0]!.history.some(({ step }) => step.includes('returns only after')))
+    assert.ok(
+      report.findings[0]!.history.some(({ step }) => /held during the next calls|at the same moment/.test(step))
+    )
   })
 
   it('stops a method that is wrong only after something has expired', async () => {
@@ -75,7 +77,7 @@ describe('Q50: the invariants of the author', function () {
     )
     const report = await project.check({ code })
     assert.deepEqual(outline(report), [false, 'broken invariant'])
-    assert.ok(report.findings[0]!.history.some(({ step }) => step === '*a day passes*'))
+    assert.ok(report.findings[0]!.history.some(({ step }) => /^\*\w+ later\*$/.test(step)))
   })
 
   it('asks the first version, whose clients leave the reserved methods alone', async () => {
@@ -128,6 +130,17 @@ describe('Q50: the invariants of the author', function () {
     await project.release({ code: counter('', 2) })
     await project.write({ code: counter('', 3), fields: "past: 'subtype'" })
     assert.match((await project.run('check')).out, /changes: \[.*\n.*check\.md#state-an-invariant/)
+  })
+
+  it('takes examples for a first version', async () => {
+    const code = classOf(
+      { add: 'mutator', isEmpty: 'observer' },
+      `static invariants = ['isEmpty']
+      add(code: string): void { if (/^ISBN 97\\d$/.test(code)) this.state.put('code', code) }
+      isEmpty(): boolean { return this.state.get('code') === undefined }`
+    )
+    const report = await project.check({ code, fields: "examples: { add: [['ISBN 978']] }" })
+    assert.deepEqual(outline(report), [false, 'broken invariant'])
   })
 
   it('refuses a name that is no observer', async () => {
