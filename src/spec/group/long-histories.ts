@@ -217,7 +217,8 @@ export class LongGenerator {
   /** Sometimes each call gets a twin with ids of its own, so that two entries go through the same stages side by side. */
   async #replay(prefix: readonly LongStep[]): Promise<void> {
     const draws = this.#draws
-    const [hasTwins, hasOwnKeys] = [draws.chance(0.5), draws.chance(0.5)]
+    const hasTwins = draws.chance(0.5)
+    const hasOwnKeys = draws.chance(0.5)
     const names = new Map<Value, Value>()
     const twinNames = new Map<Value, Value>()
     const seen = new Set<unknown>()

@@ -53,8 +53,11 @@ const hasAsked = ({ nested }: GroupRun, call: ClientCall): boolean => (nested.ge
 function listCaching(history: GroupHistory, run: GroupRun): Set<ClientCall['method']> {
   const served = listClientCalls(history).filter((call) => run.responses.get(call)?.kind === 'value')
   const alike = Map.groupBy(served, ({ object, method, args }) => keyOf([object.peer, method.name, args]))
+  // The messages of overlapping calls cannot be told apart, so such a call may have asked.
+  const mayHaveAsked = (call: ClientCall): boolean =>
+    hasAsked(run, call) || isDisturbed(history.steps, history.steps.indexOf(call))
   const remembers = (calls: ClientCall[]): boolean =>
-    calls.some((call, at) => at > 0 && !hasAsked(run, call) && hasAsked(run, calls[at - 1]!))
+    calls.some((call, at) => at > 0 && !mayHaveAsked(call) && mayHaveAsked(calls[at - 1]!))
   return new Set([...alike.values()].filter(remembers).map(([call]) => call!.method))
 }
 
