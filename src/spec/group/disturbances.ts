@@ -114,8 +114,13 @@ export class Disturber {
       .map(({ step }) => step as ClientCall)
       .sort((one, other) => countShared(one) - countShared(other))
       .at(-1)
-    const reread = (share: number): ClientCall[] => (read !== undefined && draws.chance(share) ? [again(read)] : [])
     const { messages } = taken[0]!
+    const skips = draws.below(Math.max(1, Math.min(messages.length, MAX_SKIPS)))
+    // A late message matters most to the cache of the object that it goes to.
+    const receiver = messages[skips]?.to?.object
+    const object = receiver?.service === read?.object.service ? receiver : undefined
+    const reread = (share: number): ClientCall[] =>
+      read !== undefined && draws.chance(share) ? [{ ...again(read), object: object ?? read.object }] : []
     const part = draws.pick(['calls', 'replies'] as const)
     const ending = [{ do: 'heal' } as const, ...reread(1), ...calls.filter(() => draws.chance(0.1)).map(again)]
     if (messages.length > 0 && draws.chance(FAULT_SHARE)) {
@@ -130,7 +135,6 @@ export class Disturber {
       ]
     }
     const isTogether = draws.chance(messages.length > 0 ? 0.1 : 0.5)
-    const skips = draws.below(Math.max(1, Math.min(messages.length, MAX_SKIPS)))
     const overlapping = calls.toSpliced(1, 0, ...(draws.chance(0.2) ? [again(calls[0]!)] : reread(0.5)))
     return [
       { do: 'overlap', part: isTogether ? 'start' : part, skips, isOvertaken: draws.chance(0.6) },

@@ -27,7 +27,7 @@ import {
   type Wait,
   withRenamed
 } from './group-histories.ts'
-import { type Experience, LongValues, pickWeighted } from './long-values.ts'
+import { type Experience, LongValues, listSiblings, pickWeighted } from './long-values.ts'
 import { describeBehaviour, type Explorer, SEEDS } from './scripts.ts'
 
 type Phase = GroupHistory['uniform']
@@ -97,6 +97,8 @@ export class LongGenerator {
   #group!: RunningGroup
   #values!: LongValues
   #steps: LongStep[] = []
+  /** The observers that were tested for a cache in this history. */
+  #probed = new Set<ClientCall['method']>()
   /** The object of each class that gets most calls of this history, and the share of the calls that go elsewhere. */
   #homes = new Map<GroupService, Placed>()
   #strayShare = 0
@@ -159,6 +161,7 @@ export class LongGenerator {
     this.#group = this.#setup.open()
     this.#values = new LongValues(draws, this.#explorer.accepted, this.#experience, isUnusual)
     this.#steps = []
+    this.#probed = new Set()
     this.#homes = new Map()
     this.#strayShare = draws.pick([0, 0, 0.2, 1])
     try {
@@ -212,6 +215,21 @@ export class LongGenerator {
     }
     for (const observer of observers)
       for (const object of this.#listObjects(observer)) await this.#try({ ...this.#fill(observer), object }, 1)
+    await this.#readSiblings()
+  }
+
+  /** Repeats the last read of each method with similar keys, which code that shortens or normalizes its keys would confuse. */
+  async #readSiblings(): Promise<void> {
+    const reads = this.#steps.flatMap(({ step, isAsking }) =>
+      step.do === 'call' && (isAsking || step.method.kind === 'observer') ? step : []
+    )
+    for (const call of new Map(reads.map((one) => [one.method, one])).values()) {
+      const key = call.args.findLast((one) => typeof one === 'string')
+      if (key === undefined) continue
+      await this.#try({ ...call, seed: 1 + this.#draws.below(SEEDS) }, 1)
+      const args = call.args.with(call.args.lastIndexOf(key), this.#draws.pick(listSiblings(key)))
+      await this.#try({ ...call, args, seed: 1 + this.#draws.below(SEEDS) }, 1)
+    }
   }
 
   /** Sometimes each call gets a twin with ids of its own, so that two entries go through the same stages side by side. */
@@ -292,7 +310,7 @@ export class LongGenerator {
     const hasSucceeded =
       response.kind === 'value' && !isRefusal(value) && (hasWritten || size > this.#emptiest.get(method)!)
     call.issued = this.#values.learn(call, value, hasSucceeded)
-    if (during.calls.length > 0 && during.calls.every(isRead)) this.#asking.add(method)
+    if (during.calls.length > 0 && during.calls.every(isRead) && (await this.#mayCache(call))) this.#asking.add(method)
     if (!hasSucceeded && !hasWritten && !this.#draws.chance(keptShare)) return false
     if (method.kind === 'mutator' && response.kind === 'value') await this.#pass(BRISK.jumpsMs)
     const calls = [...during.calls, ...this.#group.takeTrace().calls]
@@ -311,6 +329,15 @@ export class LongGenerator {
     this.#steps.push({ step: call, behaviour, messages: calls.filter(isRemote), ...roles })
     if (hasWritten) getOrInsert(this.#homes, call.object.service, () => call.object)
     return hasSucceeded
+  }
+
+  /** An observer that asks again at once keeps nothing, so no race can make it stale. Either version may be the one with a cache. */
+  async #mayCache(call: ClientCall): Promise<boolean> {
+    if (call.method.kind === 'mutator') return true
+    if (this.#probed.has(call.method)) return false
+    this.#probed.add(call.method)
+    const { kind } = this.#expect(await this.#group.call(call))
+    return kind === 'value' && this.#group.takeTrace().calls.length === 0
   }
 
   #drawWait(models: readonly ClientCall[]): Wait {

@@ -27,6 +27,9 @@ const SCALES = [
 ]
 /** An entry with a shorter life would expire before the next call. */
 const DURATIONS = [60, 300, 3_600]
+/** Code often treats these apart, for example by not caching at all. */
+const BRIEF_DURATIONS = [0, 1, 5]
+const BRIEF_SHARE = 0.15
 const DURATION_NAME = /^(ttl|age|ms|secs?|seconds|duration|timeout)$|(Ttl|Age|Ms|Secs?|Seconds|Duration|Timeout)$/
 const MILLISECONDS_NAME = /(^ms|Ms)$/
 const TOKEN_NAME = /(id|token|version|cursor|ref|tag|match|code)s?$/i
@@ -63,6 +66,8 @@ function vary(text: string, step: number): string {
   const raise = (digits: string): string => String(Number(digits) + step).padStart(digits.length, '0')
   return /\d$/.test(text) ? text.replace(/\d{1,2}$/, raise) : `${text}${step}`
 }
+
+export const listSiblings = (key: string): string[] => [`${key}?v=2`, `${key}/a`, key.slice(0, -1), key.toUpperCase()]
 
 /** The values of one history. */
 export class LongValues {
@@ -183,7 +188,8 @@ export class LongValues {
   #inventNumber({ known }: GroupService, name: string): number {
     const draws = this.#draws
     if (TIME_NAME.test(name) && draws.chance(0.8)) return draws.pick(FUTURE_TIMES_MS)
-    if (DURATION_NAME.test(name)) return draws.pick(DURATIONS) * (MILLISECONDS_NAME.test(name) ? 1000 : 1)
+    const seconds = draws.chance(BRIEF_SHARE) ? BRIEF_DURATIONS : DURATIONS
+    if (DURATION_NAME.test(name)) return draws.pick(seconds) * (MILLISECONDS_NAME.test(name) ? 1000 : 1)
     const limits = known.constants.filter((one) => typeof one === 'number')
     if (limits.length > 0 && draws.chance(0.1)) return draws.pick(limits)
     return draws.pick((draws.chance(0.8) ? this.#scales.get(name) : undefined) ?? draws.pick(SCALES))

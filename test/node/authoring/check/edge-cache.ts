@@ -26,7 +26,8 @@ const RIGHT = {
   enqueue: 'this.enqueue(path)',
   count: 'await this.context.self.count(this.served(), 1)',
   add: 'this.served() + more',
-  life: '120_000'
+  life: '120_000',
+  lookup: 'path'
 }
 
 type Mistake = { parts: Partial<typeof RIGHT>; method: string; breaksInvariant: boolean }
@@ -48,6 +49,11 @@ export const MISTAKES: Record<string, Mistake> = {
     method: 'keep',
     breaksInvariant: true
   },
+  'looks a path up without its query string': {
+    parts: { lookup: "path.split('?')[0]" },
+    method: 'read',
+    breaksInvariant: false
+  },
   'stores a count that it has read outside of the transaction': {
     parts: { add: 'before + more' },
     method: 'count',
@@ -60,6 +66,7 @@ export default class Store {
   static methods = {
     publish: { kind: 'mutator', concurrent: true }, read: { kind: 'mutator', concurrent: true }, served: 'observer',
     keep: 'mutator', file: 'observer', stored: 'observer', fill: 'mutator', purge: 'mutator', settle: 'mutator', count: 'mutator',
+    size: { kind: 'observer', concurrent: true }, total: { kind: 'observer', concurrent: true },
     isFresh: { kind: 'observer', concurrent: true }
   }
   static calls = { Store: 1 }
@@ -100,7 +107,7 @@ export default class Store {
   purge(path: string): void { this.state.put('epoch', this.epoch + 1); this.state.delete('cache/' + path) }
   async read(path: string): Promise<string | null> {
     ${parts.count}
-    const cached = this.state.get('cache/' + path)
+    const cached = this.state.get('cache/' + ${parts.lookup})
     if (cached?.until > Date.now()) return cached.body
     ${parts.load}
     if (file !== null) await this.context.self.fill(path, file.body, epoch)
@@ -111,6 +118,9 @@ export default class Store {
   }
   count(before: number, more: number): void { this.state.put('served', ${parts.add}) }
   served(): number { return this.state.get('served') ?? 0 }
+  // These two ask another peer and keep nothing, so they must not distract from the races.
+  async size(path: string): Promise<number> { return (await this.origin.file(path))?.body.length ?? 0 }
+  async total(): Promise<number> { return await this.origin.stored() }
   async isFresh(): Promise<boolean> {
     for (const [key, { body, until }] of this.list('cache/'))
       if (until > Date.now() && (await this.origin.file(key.slice(6)))?.body !== body) return false
