@@ -115,16 +115,17 @@ export class Disturber {
       .sort((one, other) => countShared(one) - countShared(other))
       .at(-1)
     const { messages } = taken[0]!
-    const skips = draws.below(Math.max(1, Math.min(messages.length, MAX_SKIPS)))
-    // A late message matters most to the cache of the object that it goes to.
+    const isLost = messages.length > 0 && draws.chance(FAULT_SHARE)
+    const skips = draws.below(isLost ? messages.length : Math.max(1, Math.min(messages.length, MAX_SKIPS)))
+    // A late or lost message matters most to the cache of the object that it goes to.
     const receiver = messages[skips]?.to?.object
     const object = receiver?.service === read?.object.service ? receiver : undefined
     const reread = (share: number): ClientCall[] =>
       read !== undefined && draws.chance(share) ? [{ ...again(read), object: object ?? read.object }] : []
     const part = draws.pick(['calls', 'replies'] as const)
     const ending = [{ do: 'heal' } as const, ...reread(1), ...calls.filter(() => draws.chance(0.1)).map(again)]
-    if (messages.length > 0 && draws.chance(FAULT_SHARE)) {
-      const { from, to } = draws.pick(messages)
+    if (isLost) {
+      const { from, to } = messages[skips]!
       const outage = draws.chance(0.3) ? [{ ...OUTAGE }] : []
       return [
         ...reread(0.7),

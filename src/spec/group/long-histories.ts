@@ -17,6 +17,7 @@ import {
   type GroupSetup,
   type GroupStep,
   isDisturbed,
+  isFault,
   isRemote,
   isUpgraded,
   listInvariantReads,
@@ -116,7 +117,6 @@ export class LongGenerator {
    * @returns a calm history and its disturbed variants, or none if those clients cannot write
    */
   async next(phase: Phase, isCallable: (call: ClientCall) => boolean, isUnusual: boolean): Promise<GroupHistory[]> {
-    const draws = this.#draws
     const models = this.#listCallable(phase).filter(isCallable)
     if (this.#hasHung || !models.some(({ method }) => method.kind === 'mutator')) return []
     const candidates: LongStep[][] = []
@@ -127,11 +127,19 @@ export class LongGenerator {
     const probes = [...services].flatMap((one) => listInvariantReads(this.#setup, one, phase))
     const variants = Array.from({ length: VARIANTS }, () => this.#disturber.disturb(best))
     return [best.map(({ step }) => step), ...variants].map((steps) => {
-      const calm = [...steps.keys()].filter((at) => !isDisturbed(steps, at))
-      const upgradeAt = phase === 'old' && draws.chance(0.25) ? draws.pick([0, ...calm]) : 0
+      const upgradeAt = phase === 'old' ? this.#placeUpgrade(steps) : 0
       const upgraded = steps.toSpliced(upgradeAt, 0, ...listMoves(this.#setup, 'new'))
       return { uniform: phase, steps: this.#withInvariants(upgraded, probes), last: 'new', reads: [], pace: BRISK }
     })
+  }
+
+  /** Most histories run only the new code. In some, the migration meets the messages that a failing link has left in a queue. */
+  #placeUpgrade(steps: readonly GroupStep[]): number {
+    const draws = this.#draws
+    const faultAt = steps.findIndex(isFault)
+    if (faultAt >= 0 && draws.chance(0.4)) return steps.findIndex((step, at) => at > faultAt && step.do === 'heal')
+    const calm = [...steps.keys()].filter((at) => !isDisturbed(steps, at))
+    return draws.chance(0.15) ? draws.pick([0, ...calm]) : 0
   }
 
   /** The invariants are also asked between the steps, because a later write may repair the data. */

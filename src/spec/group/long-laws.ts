@@ -81,12 +81,14 @@ function listSerialOrders({ steps }: GroupHistory, { responses }: GroupRun): Gro
     if (isDisturbance(step)) disturbed ??= []
     else if (disturbed !== undefined && step.do !== 'heal') disturbed.push(step)
     else {
-      const all = disturbed ?? []
+      const { moves = [], all = [] } = Object.groupBy(disturbed ?? [], (one) => (one.do === 'move' ? 'moves' : 'all'))
       const subsets = all
         .filter(hasFailed)
         .reduce((some, failed) => some.flatMap((one) => [one, one.filter((other) => other !== failed)]), [all])
       const middles = all.length > 4 ? [] : subsets.flatMap(listPermutations)
-      orders = orders.flatMap((order) => middles.map((middle) => [...order, ...middle, step])).slice(0, MAX_ORDERS + 1)
+      orders = orders
+        .flatMap((order) => middles.map((middle) => [...order, ...middle, ...moves, step]))
+        .slice(0, MAX_ORDERS + 1)
       disturbed = undefined
     }
   }
