@@ -21,6 +21,7 @@ import {
   type GroupService,
   type GroupStep,
   isDisturbance,
+  isInvariant,
   isUpgraded,
   listClientCalls,
   listPeerCalls,
@@ -232,7 +233,8 @@ export class GroupFindings {
     // A long history reads what many writes have left, so declaring the read would only move the finding to the next one.
     const writes =
       history.pace === undefined ? [] : listClientCalls(history).filter(({ method }) => method.kind === 'mutator')
-    const suspects = [...writes.filter(({ method }) => method !== call.method), call]
+    // No declaration excuses a false invariant.
+    const suspects = isInvariant(call) ? [] : [...writes.filter(({ method }) => method !== call.method), call]
     return {
       owner,
       what: `${clientCallText(call)} on ${call.object.peer} ${result(mixed)}, but it ${result(uniform)} if all ${callers} run version ${version}`,

@@ -4,7 +4,7 @@
  */
 
 import { listDifferences } from './differences.ts'
-import { type ClientCall, type GroupRun, isFault, isUpgraded, listPeerCalls } from './group-histories.ts'
+import { type ClientCall, type GroupRun, isFault, isInvariant, isUpgraded, listPeerCalls } from './group-histories.ts'
 import type { Violation } from './group-laws.ts'
 
 const CAUSE = 'The versions call different peers for the same data. If you have changed the placement on purpose,'
@@ -19,7 +19,8 @@ function listDestinations(run: GroupRun, reads: readonly ClientCall[]): string {
 
 /** @returns undefined unless the two runs have called different peers without any fault */
 export function advisePlacement({ history, mixed, uniform, spot }: Violation): string | undefined {
-  if (history.steps.some(isFault)) return undefined
+  // An invariant that is false returns early, and so has called fewer peers.
+  if (history.steps.some(isFault) || isInvariant(spot.call)) return undefined
   if (listDestinations(mixed, history.reads) === listDestinations(uniform, history.reads)) return undefined
   const isLocal = (call: ClientCall): boolean => [mixed, uniform].every(({ nested }) => nested.get(call)!.length === 0)
   if (!isLocal(spot.call)) return `${CAUSE} ${DUTY}.`

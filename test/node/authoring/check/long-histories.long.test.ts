@@ -32,6 +32,7 @@ for (let seed = FROM; seed <= TO; seed++)
         const failure = findings.find(({ isOfGroup, severity }) => isOfGroup && severity !== 'warning')
         assert.equal(ok, false)
         assert.match(failure!.text, isDeclared ? /isFresh\(\).* returns false/ : /(isFresh|read|served)\(/)
+        assert.ok(!failure!.declare.includes('isFresh'))
       })
     }
 
