@@ -22,7 +22,11 @@ export class HeldMessage {
 
   /** Returns undefined if a message passes. Otherwise, it resolves with whether the message was held to the end. */
   intercept(from: Placed, part: Hold['part']): Promise<boolean> | undefined {
-    if (part !== this.#hold.part || (this.#hold.do === 'hold' && from !== this.#hold.from)) return undefined
+    const isMeeting = this.#hold.part === 'start'
+    if (part !== (isMeeting ? 'calls' : this.#hold.part)) return undefined
+    if (this.#hold.do === 'hold' && from !== this.#hold.from) return undefined
+    // Calls that begin together take turns at their own object, so their messages would never arrive together by themselves.
+    if (isMeeting && this.isHolding) return void this.release(false)
     if (this.isHolding || this.#isAwaited || this.#skips-- > 0) return undefined
     return new Promise((resume) => {
       this.#resume = resume

@@ -12,7 +12,7 @@ import {
   type PeerCall,
   type Wait
 } from './group-histories.ts'
-import { pickWeighted } from './long-values.ts'
+import { pickWeighted, TOKEN_NAME } from './long-values.ts'
 import { SEEDS } from './scripts.ts'
 
 export interface LongStep {
@@ -29,6 +29,7 @@ export interface LongStep {
 
 const DISTURBANCES = 5
 const FAULT_SHARE = 0.25
+const RIVAL_SHARE = 0.35
 /** The share of the calls before which everything expires that the earlier ones have left. */
 const DELAY_SHARE = 0.02
 const MAX_SKIPS = 4
@@ -103,6 +104,16 @@ export class Disturber {
     return steps.flatMap((one) => replaced.get(one) ?? [...delay(one), one.step])
   }
 
+  /** Returns a duplicate of a call, or the request of somebody else for the same thing. */
+  #toRival(call: ClientCall): ClientCall {
+    const draws = this.#draws
+    const places = [...call.args.keys()].filter((at) => typeof call.args[at] === 'string')
+    if (places.length < 2 || draws.chance(0.3)) return call
+    const ids = places.filter((at) => TOKEN_NAME.test(call.method.parameters[at]?.name ?? ''))
+    const at = draws.pick(ids.length > 0 && draws.chance(0.7) ? ids : places)
+    return { ...call, args: call.args.with(at, `${call.args[at]}2`) }
+  }
+
   /** @param asking the earlier reads from other objects. They are repeated to fill a cache, and to show what it holds afterwards. */
   #surround(taken: readonly LongStep[], asking: readonly LongStep[]): GroupStep[] {
     const draws = this.#draws
@@ -135,10 +146,16 @@ export class Disturber {
         ...ending
       ]
     }
-    const isTogether = draws.chance(messages.length > 0 ? 0.1 : 0.5)
-    const overlapping = calls.toSpliced(1, 0, ...(draws.chance(0.2) ? [again(calls[0]!)] : reread(0.5)))
+    const hasRival = draws.chance(RIVAL_SHARE)
+    const isTogether = draws.chance(hasRival || messages.length === 0 ? 0.5 : 0.1)
+    const overlapping = calls.toSpliced(1, 0, ...(hasRival ? [this.#toRival(again(calls[0]!))] : reread(0.5)))
     return [
-      { do: 'overlap', part: isTogether ? 'start' : part, skips, isOvertaken: draws.chance(0.6) },
+      {
+        do: 'overlap',
+        part: isTogether ? 'start' : part,
+        skips: isTogether ? 0 : skips,
+        isOvertaken: draws.chance(0.6)
+      },
       ...overlapping,
       ...ending
     ]

@@ -11,6 +11,7 @@ import { adapterText, type GroupFinding, GroupFindings, runningText } from './gr
 import {
   type CallEnd,
   type ClientCall,
+  type Entries,
   type GroupHistory,
   type GroupSetup,
   isUpgraded,
@@ -18,6 +19,7 @@ import {
   listMoves,
   listPeerCalls,
   type PeerCall,
+  type Placed,
   shortenToSteps,
   versionAt
 } from './group-histories.ts'
@@ -106,6 +108,7 @@ const UNUSUAL_SHARE = 0.1
 const SHORT_SHARE = 0.8
 const LONG_SHARE = 0.1
 const UNUSUAL_LONG_SHARE = 0.01
+const FORMS_SHARE = 0.04
 const MIN_EXTRA = 6
 /** The budget up to which those run, so that slow code still gets some of them. */
 const EXTENDED_BUDGET = 1.15
@@ -193,11 +196,16 @@ class GroupSearch {
     const unreadable = await findUnreadable(this.#setup, script, runs)
     if (unreadable !== undefined) return void this.findings.push(this.#describe.unreadable(unreadable))
     for (const { history, run } of [runs.old, runs.new])
-      for (const [{ service }, entries] of run.entries?.written ?? []) {
-        if (!isUpgraded(service)) continue
-        const law = await this.#setup.findBrokenLaw(service, service.levels[history.uniform], entries)
-        if (law !== undefined) return void this.findings.push(this.#describe.brokenLaw(service, law))
-      }
+      await this.examineEntries(run.entries?.written ?? new Map(), history.uniform)
+  }
+
+  /** @param writer the version whose objects have stored the entries */
+  async examineEntries(stored: ReadonlyMap<Placed, Entries>, writer: 'old' | 'new'): Promise<void> {
+    for (const [{ service }, entries] of stored) {
+      if (!isUpgraded(service) || this.hasFailed) continue
+      const law = await this.#setup.findBrokenLaw(service, service.levels[writer], entries)
+      if (law !== undefined) this.findings.push(this.#describe.brokenLaw(service, law))
+    }
   }
 
   /** Returns true, and counts the attempt, unless a suspicion of this kind has been examined often enough. */
@@ -389,13 +397,23 @@ async function tryUnusualValues(search: GroupSearch, generator: UpgradeGenerator
   }
 }
 
+const isOffered = (explorer: Explorer, call: ClientCall): boolean =>
+  !explorer.isDetail(call) && !explorer.obstacles.has(titleOf(call.object.service, call.method.name, call.level))
+
+/** A new field may be set only at the end of a long chain of calls, which no script reaches. */
+async function tryFormsOnLong(search: GroupSearch, explorer: Explorer, init: GroupCheckInit): Promise<void> {
+  const generator = new LongGenerator(init.setup, new Generator(init.seed + 5), explorer)
+  const budget = init.usedBudget() + FORMS_SHARE
+  for (let left = Math.ceil(init.histories * FORMS_SHARE); left > 0 && mayGoOn(search, init, budget); left--)
+    await search.examineEntries(await generator.writeEntries((call) => isOffered(explorer, call)), 'new')
+}
+
 /** @returns a function that examines long histories, with a share of the histories and a budget of their own */
 function prepareLong(search: GroupSearch, explorer: Explorer, init: GroupCheckInit) {
   const draws = new Generator(init.seed + 4)
   const generator = new LongGenerator(init.setup, draws, explorer)
   const hasInvariants = init.setup.objects.some(({ service }) => service.invariants.old.length > 0)
-  const isCallable = (call: ClientCall): boolean =>
-    !explorer.isDetail(call) && !explorer.obstacles.has(titleOf(call.object.service, call.method.name, call.level))
+  const isCallable = (call: ClientCall): boolean => isOffered(explorer, call)
   const isCompared = (call: ClientCall): boolean =>
     isCallable(call) && !call.object.service.changes.has(call.method.name)
   const generate = async (isUnusual: boolean): Promise<GroupHistory[]> => {
@@ -425,6 +443,7 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   search.reportHangs(explorer)
   const tryLong = prepareLong(search, explorer, init)
   await tryLong(LONG_SHARE, 0.3)
+  await tryFormsOnLong(search, explorer, init)
   for (let made = 0; made < histories && !search.hasFailed; made++) {
     const history = generator.next()
     if (history === undefined) break

@@ -59,7 +59,7 @@ export interface Hold {
 
 /**
  * In a long history, the next message between any two objects is late, or its reply is. It arrives at the next step that is no call,
- * and a client may wait for it. With the part `start`, the next two calls begin at the same moment instead.
+ * and a client may wait for it. With the part `start`, the next two calls begin at the same moment instead, and their messages arrive together.
  */
 export interface Overlap extends Pick<Hold, 'skips'> {
   readonly do: 'overlap'

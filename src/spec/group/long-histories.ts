@@ -12,6 +12,7 @@ import { Disturber, type LongStep, listKeys } from './disturbances.ts'
 import {
   BRISK,
   type ClientCall,
+  type Entries,
   type GroupHistory,
   type GroupService,
   type GroupSetup,
@@ -133,6 +134,15 @@ export class LongGenerator {
     })
   }
 
+  /** Returns what the clients of the new version leave in the stores in one long history. */
+  async writeEntries(isCallable: (call: ClientCall) => boolean): Promise<Map<Placed, Entries>> {
+    const models = this.#listCallable('new').filter(isCallable)
+    const entries = new Map<Placed, Entries>()
+    if (!this.#hasHung && models.some(({ method }) => method.kind === 'mutator'))
+      await this.#generate('new', models, false, entries)
+    return entries
+  }
+
   /** Most histories run only the new code. In some, the migration meets the messages that a failing link has left in a queue. */
   #placeUpgrade(steps: readonly GroupStep[]): number {
     const draws = this.#draws
@@ -164,7 +174,13 @@ export class LongGenerator {
     })
   }
 
-  async #generate(phase: Phase, models: readonly ClientCall[], isUnusual: boolean): Promise<LongStep[]> {
+  /** @param entries receives the final entries of each object */
+  async #generate(
+    phase: Phase,
+    models: readonly ClientCall[],
+    isUnusual: boolean,
+    entries?: Map<Placed, Entries>
+  ): Promise<LongStep[]> {
     const draws = this.#draws
     this.#group = this.#setup.open()
     this.#values = new LongValues(draws, this.#explorer.accepted, this.#experience, isUnusual)
@@ -174,6 +190,7 @@ export class LongGenerator {
     this.#strayShare = draws.pick([0, 0, 0.2, 1])
     try {
       await this.#addSteps(phase, models)
+      for (const object of this.#setup.objects) entries?.set(object, this.#group.entries(object))
     } catch (error) {
       if (!(error instanceof Stopped)) throw error
     } finally {
