@@ -13,6 +13,7 @@ import { combineLosses, confirmLosses, excuseDeclaredGap, findUnexplained } from
 import type { RealOutcome, RealReading, StatePair } from './state/real-changes.ts'
 
 const AT_LIMIT: Why = { cause: 'time', reason: 'the comparison reached its time limit' }
+const NOT_REVERSED: Why = { cause: 'error', reason: 'the reverse migration failed' }
 const NO_REVERT = 'the migration has also left new files, so "revert" may only bring back an outdated copy'
 const NOTHING: RealOutcome = { findings: [], compared: [], gaps: [], totals: { rows: 0, entries: 0, files: 0 } }
 
@@ -140,7 +141,9 @@ export class RealComparison implements AsyncDisposable {
     const counted = await this.#inspector.runUntil(signal, 'countReal', this.#plan.states)
     // A reverse migration that is not trusted can still show losses, but a place that it has restored counts as not compared.
     const evidence = isTrusted ? restored : { ...NOTHING, findings: restored?.findings ?? [] }
-    this.#observed = { ...counted, findings: combineLosses(counted.findings, evidence) }
+    // Counts cannot show a wrong value, and a reverse migration often fails because of one.
+    const gaps = this.#failure === null ? counted.gaps : [...counted.gaps, { ...ALL_DATA, ...NOT_REVERSED }]
+    this.#observed = { ...counted, gaps, findings: combineLosses(counted.findings, evidence) }
   }
 
   async #excuseReverted(signal: AbortSignal, roundTrip: ComparisonOptions['roundTrip']): Promise<void> {

@@ -18,7 +18,7 @@ import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand 
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept, saveStrays } from './kept-files.ts'
-import { type Columns, compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
+import { type Columns, compareColumns, listLastRowids, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder, type Survey, withParents } from './stray-files.ts'
 
 /** The version that a rollback restores. */
@@ -179,10 +179,11 @@ export class ApplicationRollback implements InPlaceTransform {
   async #watchWrites(expected: Columns): Promise<() => void> {
     const { lastChange } = this.#facts
     if (lastChange === undefined) return () => undefined
-    const { original, directory } = this.#context
+    const { original, directory, log } = this.#context
     // Few rollbacks need this module, and every release would load it.
     const { listOutdated, watchLaterRows } = await import('./reverted-writes.ts')
-    const listShrunk = watchLaterRows(directory, lastChange, expected, this.#newer.application)
+    const current = listLastRowids(directory, this.#paths.data, log)
+    const listShrunk = watchLaterRows(directory, lastChange, expected, current, this.#newer.application)
     return () => {
       const lost = [...listShrunk(), ...listOutdated(original, directory, this.#paths, lastChange)]
       if (lost.length > 0)

@@ -13,7 +13,7 @@ import { walk } from '../../../base/files/held-directory.ts'
 import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { readRecord, statusOf } from '../../../library/program/installation-record.ts'
 import type { MigratedData } from './application-record.ts'
-import type { Columns } from './sqlite-columns.ts'
+import type { Columns, LastRowids } from './sqlite-columns.ts'
 
 /** Smaller files are equal by chance. */
 const MIN_COPY_BYTES = 32
@@ -42,17 +42,19 @@ export function watchLaterRows(
   directory: string,
   { lastRowids }: MigratedData,
   expected: Columns,
+  current: LastRowids,
   { scratchTables = [] }: Application
 ): () => string[] {
   const isWatched = (path: string, table: string): boolean =>
     expected[path]?.some((column) => column.startsWith(`${table}.`)) === true &&
     !scratchTables.some((pattern) => matchesGlob(table.toLowerCase(), pattern.toLowerCase()))
-  const watches = Object.entries(lastRowids).flatMap(([path, tables]) =>
-    Object.entries(tables)
-      .filter(([table]) => isWatched(path, table))
-      .map(([table, lastRowid]) => ({
+  const watches = Object.entries(current).flatMap(([path, tables]) =>
+    Object.keys(tables)
+      .filter((table) => isWatched(path, table))
+      .map((table) => ({
         name: `table ${table} in ${path}`,
-        count: () => countRows(join(directory, path), table, lastRowid)
+        // If the table was missing or unreadable after `migrate`, any of its rows may be later ones.
+        count: () => countRows(join(directory, path), table, lastRowids[path]?.[table] ?? '0')
       }))
       .map((one) => ({ ...one, before: one.count() }))
   )

@@ -89,7 +89,8 @@ function findInTable(before: Inventory, after: Inventory, table: CountedTable): 
     const isKept = back.columns.includes(column) ? `${was} IS y.${quoted(column)} COLLATE BINARY` : '0'
     return `total(CASE WHEN ${mayBeCut} AND NOT (${isKept}) THEN is_cut(${was}, ${values}) END)`
   }
-  const on = key.map((one) => `y.${quoted(one)} = +x.${quoted(one)}`).join(' AND ')
+  // The key may have a collation that only the service knows.
+  const on = key.map((one) => `y.${quoted(one)} = +x.${quoted(one)} COLLATE BINARY`).join(' AND ')
   const from = `FROM ${rowsOf('main', table)} CROSS JOIN back.${quoted(back.name)} y ON ${on}`
   return queryCounts(database, table.columns.map(countCut), from).flatMap((count, at) =>
     count > 0 ? judgeChange('truncated', { subject, unit: 'row', fields: [table.columns[at]!], count, of }) : []
@@ -107,7 +108,6 @@ export function findTruncated(before: Inventory, after: Inventory): Outcome {
     // The rest of each string may have got a row, an entry or a file of its own.
     findings: findings.filter(({ count }) => count > gained).map((one) => ({ ...one, after: 'upgrade' })),
     compared: [],
-    // The counts report data that cannot be read. What fails only here, such as a key with the service's own collation, holds nothing up.
-    gaps: gaps.map((gap) => ({ ...gap, cause: 'format' }))
+    gaps
   }
 }

@@ -1,7 +1,8 @@
 /** SPEC Y31 and Y32: the migration and the rollback of an application on a host that has not installed every release. */
 import assert from 'node:assert/strict'
-import { readFileSync, statSync, utimesSync } from 'node:fs'
+import { appendFileSync, readFileSync, renameSync, statSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { readMigration, writeMigration } from '../../../../node/platform/applications/sandbox/application-record.ts'
 import { Site, shell } from '../../library/program/application-fixture.ts'
 
@@ -106,6 +107,47 @@ describe('an application on a late host', function () {
     })
 
     const DAMAGE = 'cp storage/db storage/sound; truncate -s 200 storage/db'
+    const addBook = (): void => {
+      using database = new DatabaseSync(join(site.live, 'storage/db'))
+      database.exec("INSERT INTO books VALUES ('later', 2)")
+    }
+    const DISCARDS = /would discard what was written since the release: table books in storage\/db/
+
+    it('may delete the rows of "migrate", but not those that the service has added', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+      const migrate = sql("INSERT INTO books VALUES ('seed', 1)")
+      const careful = await site.version({ code: '2' }, { data, migrate, revert: sql('DELETE FROM books WHERE isbn = 1') })
+      const careless = await site.version({ code: '3' }, { data, migrate, revert: sql('DELETE FROM books') })
+      await site.install(good)
+      await site.upgrade(careful)
+      addBook()
+      await site.rollBack(careful, good)
+      await site.upgrade(careless)
+      addBook()
+      await assert.rejects(site.rollBack(careless, good), DISCARDS)
+    })
+
+    it('must keep the later rows of a database that was unreadable after "migrate"', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+      const faulty = await site.version({ code: '2' }, { data, migrate: shell(DAMAGE), revert: sql('DELETE FROM books') })
+      await site.install(good)
+      await site.upgrade(faulty)
+      renameSync(join(site.live, 'storage/sound'), join(site.live, 'storage/db'))
+      addBook()
+      await assert.rejects(site.rollBack(faulty, good), DISCARDS)
+    })
+
+    it('fails if "revert" replaces a file that the service has written with a backup', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: shell('seq 100 > storage/list') })
+      const commands = { migrate: shell('cp storage/list storage/old'), revert: shell('cp storage/old storage/list') }
+      const faulty = await site.version({ code: '2' }, { data, ...commands })
+      await site.install(good)
+      await site.upgrade(faulty)
+      appendFileSync(join(site.live, 'storage/list'), 'later')
+      const later = new Date(Date.now() + 60_000)
+      utimesSync(join(site.live, 'storage/list'), later, later)
+      await assert.rejects(site.rollBack(faulty, good), /written since the release: storage\/list$/)
+    })
 
     it('fails if "revert" writes to a database that was unreadable before "migrate"', async () => {
       const good = await site.version({ code: '1' }, { data, migrate: BOOKS })

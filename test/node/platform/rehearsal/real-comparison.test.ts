@@ -437,6 +437,12 @@ describe('L55: the comparison of real data', () => {
       assert.deepEqual([halting, upgrade.failure?.step], [['lost:table:notes 2/2'], 'reverse migration'])
     })
 
+    it('does not pass converted values if it fails', async () => {
+      const options = { ...HAND_WRITTEN, roundTrip: reverting('wrong') }
+      const { halting, obstacle } = await compare('UPDATE notes SET zip = zip / 100', options)
+      assert.deepEqual([halting, obstacle], [[], 'error'])
+    })
+
     it('reports no failure if the version turns out to have none', async () => {
       const { halting, upgrade } = await compare('DELETE FROM notes', { roundTrip: async () => undefined })
       assert.deepEqual([halting, upgrade.failure], [['lost:table:notes 2/2'], null])
@@ -519,6 +525,26 @@ describe('L55: the comparison of real data', () => {
         const served = write('loan.json', '{"loans":[{"id":1},{"id":2}]}')
         assert.equal((await compare(migrate, { ...HAND_WRITTEN, served })).halting.length, rows === '(1)' ? 1 : 0)
       })
+
+    it('finds a string that is cut short in a table whose key has an unknown collation', async () => {
+      const fill =
+        (value: string): Step =>
+        (path) => {
+          rmSync(path('other.db'), { force: true })
+          using database = new DatabaseSync(path('other.db'), { defensive: false })
+          database.exec(`CREATE TABLE letters (id TEXT COLLATE RTRIM PRIMARY KEY, text);
+            INSERT INTO letters VALUES ('a', '${value}'); PRAGMA writable_schema = ON;
+            UPDATE sqlite_schema SET sql = replace(sql, 'RTRIM', 'german')`)
+        }
+      const { halting, obstacle } = await compare(fill(text.slice(0, 13)), { ...HAND_WRITTEN, served: fill(text) })
+      assert.deepEqual([halting, obstacle], [['changed:table:_:text 1/1'], null])
+    })
+
+    it('does not pass a place in which the search for such strings fails', async () => {
+      const nest = (value: string): Step => write('uploads/a.json', `${'['.repeat(1e5)}"${value}"${']'.repeat(1e5)}`)
+      const { halting, obstacle } = await compare(nest(text.slice(0, 13)), { ...HAND_WRITTEN, served: nest(text) })
+      assert.deepEqual([halting, obstacle], [[], 'error'])
+    })
 
     it('halts one that cuts short a value in a table, one in a JSON file, and a plain file', async () => {
       const fill =
