@@ -49,6 +49,10 @@ export interface Daemon {
 
 const hasEnded = ({ exitCode, signalCode }: ChildProcess): boolean => exitCode !== null || signalCode !== null
 
+/** A cache holds the compiled code of only one daemon program, so two releases would keep replacing each other's. */
+const isOtherRelease = (args: readonly string[]): boolean =>
+  args.some((one) => one.endsWith('/upstart-peer.js') && one !== PROGRAM)
+
 /** No daemon outlives this process. */
 const running = new Set<ChildProcess>()
 process.on('exit', () => {
@@ -176,7 +180,7 @@ export class Daemons {
   async #start([command, ...args]: readonly string[], environment: NodeJS.ProcessEnv = {}, stderr: string[]) {
     const env: NodeJS.ProcessEnv = { ...process.env, ...environment }
     if (SHARED !== undefined && env['NODE_COMPILE_CACHE'] === SHARED)
-      env['NODE_COMPILE_CACHE'] = join(SHARED, 'daemons')
+      env['NODE_COMPILE_CACHE'] = join(SHARED, isOtherRelease(args) ? 'other-daemons' : 'daemons')
     const child = spawn(command!, args, { cwd: this.#directory, stdio: ['ignore', 'pipe', 'pipe'], env })
     running.add(child)
     this.#children.push(child)

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Credentials } from '../../node/index.ts'
+import { unlessCode } from '../../src/error-codes.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import type { Place } from '../rigs/release-fixtures/programs.ts'
 import { unpackPackage, unpackPacked, unpackStored } from '../rigs/release-fixtures/stored-archive.ts'
@@ -51,6 +52,21 @@ export const releasesBefore = (first: ReleaseName): string[] => releases.slice(0
 
 /** Unpacks the package of the previous release into the subdirectory `package` of a directory. */
 export const unpackPrevious = (directory: string): void => unpackPackage(join(RELEASES, PREVIOUS), directory)
+
+/**
+ * Returns the package of the previous release, which must not be changed. All tests of a run share it, because Node finds compiled
+ * code by the path of its source. @param own the directory to use outside of the test runner
+ */
+function sharePrevious(own: string): string {
+  const shared = join(process.env['UPSTART_TEST_PACKED'] ?? own, PREVIOUS)
+  if (existsSync(shared)) return shared
+  const fresh = mkdtempSync(`${shared}-`)
+  unpackPrevious(fresh)
+  // Another process may have been faster.
+  unlessCode(() => renameSync(join(fresh, 'package'), shared), undefined, 'ENOTEMPTY')
+  removeDirectory(fresh)
+  return shared
+}
 
 /** The last commit that has the packages of the releases before the previous one. */
 const WITH_OLDER_PACKAGES = 'a02fc1c5'
@@ -100,15 +116,21 @@ export class FrozenRelease {
     const fixtures = join(RELEASES, name)
     // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
-    for (const archive of ['package', 'stored']) mkdirSync(join(this.#unpacked, archive))
-    unpackPrevious(join(this.#unpacked, 'package'))
     const directory = join(this.#unpacked, 'stored')
+    mkdirSync(directory)
     unpackStored(fixtures, directory)
-    this.old = { release: join(this.#unpacked, 'package/package'), directory, environment }
+    this.old = { release: sharePrevious(this.#unpacked), directory, environment }
     this.present = { ...this.old, release: ROOT }
     this.credentials = { ticket: this.file('me.ticket'), key: this.file('me') }
     this.schedules = JSON.parse(readFileSync(this.file('schedules.json'), 'utf8'))
     this.#answers = JSON.parse(readFileSync(this.file('answers.json'), 'utf8'))
+  }
+
+  /** Returns a copy of the previous release that finds the packages of this checkout, which its bundler and its agents need. */
+  installPrevious(): string {
+    unpackPrevious(this.#unpacked)
+    symlinkSync(join(ROOT, 'node_modules'), join(this.#unpacked, 'package/node_modules'))
+    return join(this.#unpacked, 'package')
   }
 
   /** Returns the path of a file that the release stored, or that a test adds. */

@@ -5,7 +5,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { cpSync, readFileSync, symlinkSync } from 'node:fs'
+import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
@@ -97,10 +97,8 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
     })
 
     it('U35: the command of the previous release finds that the current peers support smoke tests', async () => {
-      // The released package does not contain the bundler that packing needs.
-      symlinkSync(join(release.present.release, 'node_modules'), join(release.old.release, '../node_modules'))
       const directory = bakery.commit('Door', 'first')
-      await bakery.runWith(release.old.release, 'deploy', directory, '--sign', 'me', '--force')
+      await bakery.runWith(release.installPrevious(), 'deploy', directory, '--sign', 'me', '--force')
       await bakery.untilEdition('Door', 'first', 'a', 'b')
     })
 

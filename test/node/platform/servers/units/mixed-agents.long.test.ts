@@ -1,7 +1,7 @@
 /** An update replaces the agent at once, and the peer only at its restart. A downgrade does the same (SPEC X31). */
 
 import assert from 'node:assert/strict'
-import { mkdirSync, symlinkSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { filesOf } from '../../../../../node/base/sqlite/object-state.ts'
 import type { UnitRunner } from '../../../../../node/platform/servers/units/unit-runner.ts'
@@ -12,9 +12,10 @@ import { FakeHost, UNIT } from '../root-agent/fake-host.ts'
 describe('a host that mixes this release with the previous one', function () {
   this.timeout(120_000)
   let release: FrozenRelease
+  let previous: string
   before(() => {
     release = new FrozenRelease(PREVIOUS, {})
-    symlinkSync(join(import.meta.dirname, '../../../../../node_modules'), join(release.old.release, 'node_modules'))
+    previous = release.installPrevious()
   })
   after(() => release.remove())
 
@@ -23,7 +24,7 @@ describe('a host that mixes this release with the previous one', function () {
       const load = (side: string, path: string) =>
         import(
           side === older
-            ? join(release.old.release, `dist/node/platform/servers/${path}.js`)
+            ? join(previous, `dist/node/platform/servers/${path}.js`)
             : `../../../../../node/platform/servers/${path}.ts`
         )
       await using stack = new AsyncDisposableStack()
