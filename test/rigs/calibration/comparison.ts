@@ -50,19 +50,27 @@ const SHARE_BOUND = 0.3
 
 export interface ComparedShare extends Pick<Compared, 'deviation' | 'isWithin'> {
   of: 'adapted' | 'retried'
+  schedules: string[]
   real: number
   simulated: number
 }
 
-export function compareCalls(realRuns: readonly CallTotals[], simulatedRuns: readonly CallTotals[]): ComparedShare[] {
-  return (['adapted', 'retried'] as const).map((of) => {
-    const shareIn = (runs: readonly CallTotals[]): number =>
-      sum(runs.map((run) => run[of])) / sum(runs.map(({ calls }) => calls))
-    const real = shareIn(realRuns)
-    const simulated = shareIn(simulatedRuns)
-    const deviation = simulated === real ? 0 : simulated / real - 1
-    return { of, real, simulated, deviation, isWithin: Math.abs(deviation) <= SHARE_BOUND }
-  })
+/** The runs of each schedule, by its name. */
+type CallRuns = Readonly<Record<string, readonly CallTotals[]>>
+
+/** Retries are compared over all schedules, because a gradual roll-out has so few that a perfect model would often miss the bound. */
+export function compareCalls(real: CallRuns, simulated: CallRuns): ComparedShare[] {
+  const compareShare = (of: ComparedShare['of'], schedules: string[]): ComparedShare => {
+    const shareIn = (all: CallRuns): number => {
+      const runs = schedules.flatMap((name) => all[name]!)
+      return sum(runs.map((run) => run[of])) / sum(runs.map(({ calls }) => calls))
+    }
+    const shares = { real: shareIn(real), simulated: shareIn(simulated) }
+    const deviation = shares.simulated === shares.real ? 0 : shares.simulated / shares.real - 1
+    return { of, schedules, ...shares, deviation, isWithin: Math.abs(deviation) <= SHARE_BOUND }
+  }
+  const names = Object.keys(real)
+  return [...names.map((name) => compareShare('adapted', [name])), compareShare('retried', names)]
 }
 
 const judge = ({ deviation, isWithin }: Pick<Compared, 'deviation' | 'isWithin'>, bound: number): string[] => [
@@ -73,7 +81,12 @@ const judge = ({ deviation, isWithin }: Pick<Compared, 'deviation' | 'isWithin'>
 
 export function callTableOf(compared: readonly ComparedShare[]): string {
   const percent = (share: number): string => (100 * share).toFixed(2)
-  const rows = compared.map((one) => [one.of, percent(one.real), percent(one.simulated), ...judge(one, SHARE_BOUND)])
+  const rows = compared.map((one) => [
+    `${one.of}, ${one.schedules.join(' and ')}`,
+    percent(one.real),
+    percent(one.simulated),
+    ...judge(one, SHARE_BOUND)
+  ])
   return aligned([['% of the calls', 'real', 'simulated', 'deviation', 'bound', ''], ...rows])
 }
 

@@ -114,11 +114,13 @@ const loadBefore = loadavg()[0]!
 const { real, called, cpuWaitShare, cpuTimes } = await play()
 const loadAverage = [loadBefore, loadavg()[0]!]
 const scenarios = []
+const simulatedCalls: Played['called'] = {}
 for (const [name, schedule] of chosen) {
   const simulated = await simulate(fleet, schedule, SEEDS, { count: availableParallelism(), ...cpuTimes })
-  const shares = compareCalls(called[name]!, await simulateCalls(fleet, schedule, SEEDS))
-  scenarios.push({ name, compared: compare(real[name]!, simulated), shares, real: real[name]!, simulated })
+  simulatedCalls[name] = await simulateCalls(fleet, schedule, SEEDS)
+  scenarios.push({ name, compared: compare(real[name]!, simulated), real: real[name]!, simulated })
 }
+const shares = compareCalls(called, simulatedCalls)
 const report = {
   ...fleet,
   runs,
@@ -126,11 +128,15 @@ const report = {
   loadAverage,
   cpuWaitShare,
   cpuTimes,
-  scenarios: scenarios.map(({ name, compared, shares }) => ({ name, compared, shares }))
+  scenarios: scenarios.map(({ name, compared }) => ({ name, compared })),
+  shares
 }
 if (values.out !== undefined) {
   await mkdir(values.out, { recursive: true })
-  await writeFile(join(values.out, 'reality.json'), JSON.stringify({ ...report, moments: scenarios }))
+  await writeFile(
+    join(values.out, 'reality.json'),
+    JSON.stringify({ ...report, moments: scenarios, called, simulatedCalls })
+  )
   for (const { name, real: here, simulated } of scenarios) {
     const title = `${fleet.peers} real peers and simulated ones, ${name}`
     await writeFile(join(values.out, `reality-${name}.svg`), renderSvg(plotOf(name, title, here, simulated)))
@@ -147,8 +153,8 @@ else {
   console.log(
     `a peer needed ${cpuTimes.entryMs.toFixed(1)} ms of CPU time for an entry, and ${cpuTimes.messageMs.toFixed(1)} ms for another message`
   )
-  for (const { name, compared, shares } of scenarios)
-    console.log(`\n${name}\n${tableOf(compared)}\n${callTableOf(shares)}`)
+  for (const { name, compared } of scenarios) console.log(`\n${name}\n${tableOf(compared)}`)
+  console.log(`\n${callTableOf(shares)}`)
 }
-if (scenarios.some(({ compared, shares }) => [...compared, ...shares].some((one) => !one.isWithin)))
-  process.exitCode = 1
+const verdicts = [...scenarios.flatMap(({ compared }) => compared), ...shares]
+if (verdicts.some(({ isWithin }) => !isWithin)) process.exitCode = 1

@@ -12,7 +12,7 @@ import { startHere } from '../../harness/embedded-peers.ts'
 import { type Moment, Observer } from '../../harness/observer.ts'
 import { CLASS } from '../../harness/sized-upgrades.ts'
 
-/** The CPU time that a peer's main thread needs, from the end of one turn to the end of the next. */
+/** The CPU time of a peer from the end of one turn to the end of the next. Its compiler and collector threads use the shared CPUs too. */
 export interface CpuTimes<Time> {
   /** To verify, forward and store an entry. */
   entryMs: Time
@@ -25,13 +25,13 @@ let peer: RunningPeer | undefined
 let runningVersion = 0
 let calling: NodeJS.Timeout | undefined
 let calls: Promise<MadeCall>[] = []
-/** The CPU time of the main thread at the end of the last turn. */
+/** The CPU time of the process at the end of the last turn. */
 let lastTurnMs = 0
 const cpuTimes: CpuTimes<number[]> = { entryMs: [], messageMs: [] }
 
 subscribe(TURNS, (message) => {
   const { events, put } = message as Turn
-  const { user, system } = process.threadCpuUsage()
+  const { user, system } = process.cpuUsage()
   const usedMs = (user + system) / 1000
   if (put.some((key) => key.startsWith('entry/'))) cpuTimes.entryMs.push(usedMs - lastTurnMs)
   else if (events.length === 1 && events[0]!.type === 'message') cpuTimes.messageMs.push(usedMs - lastTurnMs)

@@ -14,7 +14,6 @@ import { Line } from '../../harness/line.ts'
 import { type Moment, STEPS, type Step } from '../../harness/observer.ts'
 import { ballast, type MadeUpgrade, makeUpgrade } from '../../harness/sized-upgrades.ts'
 import { Worker } from '../../harness/worker.ts'
-import { median } from '../demo/report.ts'
 import type { CpuTimes } from './peer.ts'
 
 const BOUND_MS = 600_000
@@ -26,8 +25,11 @@ export const MAX_PEERS = 254
 /** For each step, the times at which the peers completed it, in milliseconds since the upgrade was accepted, in ascending order. */
 export type Run = Record<Step, number[]>
 
-/** The calls of the whole fleet. The deadline is the simulator's default. */
-export const CALLS = { perSecond: 20, deadlineMs: 5_000 }
+/**
+ * The calls of the whole fleet, with the router's default deadline. With one of 5 s, a callee refuses so late that a few hundred
+ * milliseconds decide whether there is a retry.
+ */
+export const CALLS = { perSecond: 20, deadlineMs: 10_000 }
 
 /** The calls that began between the acceptance of an upgrade and the last peer's upgrade, and what became of some of them. */
 export interface CallTotals {
@@ -151,11 +153,14 @@ export class TimedRollouts {
     return { calls: during.length, adapted: (await countAdapted()) - adaptedBefore, retried }
   }
 
-  /** Returns the median CPU times of all peers since the previous call. */
+  /** Returns the mean CPU times of all peers since the previous call. A median would hide the long turns that others wait for. */
   async takeCpuTimes(): Promise<CpuTimes<number>> {
     const all = await Promise.all(this.#peers.map(({ call }) => call.takeCpuTimes()))
-    const medianOf = (work: keyof CpuTimes<number>): number => median(all.flatMap((one) => one[work]))
-    return { entryMs: medianOf('entryMs'), messageMs: medianOf('messageMs') }
+    const meanOf = (work: keyof CpuTimes<number>): number => {
+      const times = all.flatMap((one) => one[work])
+      return sum(times) / times.length
+    }
+    return { entryMs: meanOf('entryMs'), messageMs: meanOf('messageMs') }
   }
 
   /** Returns how long the main thread of a peer has been ready to run without getting a CPU, on average. */
