@@ -46,10 +46,23 @@ describe('scripts/validate --real', () => {
 
   it('a share of the calls may deviate by 30 %, and a share that only the simulator has is outside', () => {
     const verdicts = (adapted: number, retried: number): boolean[] =>
-      compareCalls([{ calls: 100, adapted: 10, retried: 0 }], [{ calls: 1000, adapted, retried }]).map(
+      compareCalls({ a: [{ calls: 100, adapted: 10, retried: 0 }] }, { a: [{ calls: 1000, adapted, retried }] }).map(
         (one) => one.isWithin
       )
     assert.deepEqual([...verdicts(129, 0), ...verdicts(131, 1)], [true, true, false, false])
+  })
+
+  it('compares the adapted calls of each schedule, and the retries of all schedules together', () => {
+    const runs = (adapted: number, retried: number) => [{ calls: 100, adapted, retried }]
+    const compared = compareCalls({ a: runs(10, 9), b: runs(20, 1) }, { a: runs(20, 7), b: runs(10, 3) })
+    assert.deepEqual(
+      compared.map(({ of, schedules, deviation }) => [of, schedules.join(), deviation]),
+      [
+        ['adapted', 'a', 1],
+        ['adapted', 'b', -0.5],
+        ['retried', 'a,b', 0]
+      ]
+    )
   })
 
   it('simulated peers that share their CPUs are informed later', async () => {
