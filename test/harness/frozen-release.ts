@@ -55,7 +55,8 @@ export const unpackPrevious = (directory: string): void => unpackPackage(join(RE
 
 /**
  * Returns the package of the previous release, which must not be changed. All tests of a run share it, because Node finds compiled
- * code by the path of its source. @param own the directory to use outside of the test runner
+ * code by the path of its source.
+ * @param own the directory to use outside of the test runner
  */
 function sharePrevious(own: string): string {
   const shared = join(process.env['UPSTART_TEST_PACKED'] ?? own, PREVIOUS)

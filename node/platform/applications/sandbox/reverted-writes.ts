@@ -48,12 +48,12 @@ export function watchLaterRows(
   const isWatched = (path: string, table: string): boolean =>
     expected[path]?.some((column) => column.startsWith(`${table}.`)) === true &&
     !scratchTables.some((pattern) => matchesGlob(table.toLowerCase(), pattern.toLowerCase()))
-  const watches = Object.entries(current).flatMap(([path, tables]) =>
+  const watches = Object.entries({ ...current, ...lastRowids }).flatMap(([path, tables]) =>
     Object.keys(tables)
       .filter((table) => isWatched(path, table))
       .map((table) => ({
         name: `table ${table} in ${path}`,
-        // If the table was missing or unreadable after `migrate`, any of its rows may be later ones.
+        // If the database was missing or unreadable after `migrate`, any of its rows may be later ones.
         count: () => countRows(join(directory, path), table, lastRowids[path]?.[table] ?? '0')
       }))
       .map((one) => ({ ...one, before: one.count() }))

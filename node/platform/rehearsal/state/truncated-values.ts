@@ -4,6 +4,7 @@
  */
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import type { DatabaseSync } from 'node:sqlite'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { decodeStored } from '../../../base/encoding/value-codec.ts'
 import { quoted } from '../../../base/sqlite/sqlite.ts'
@@ -19,6 +20,7 @@ import { Tally } from './tally.ts'
 /** A shorter start of a word may be a code, as "fem" is for "female". */
 const MIN_KEPT = 8
 const MAX_PARSED_BYTES = 16 * 1024 * 1024
+const MISSING_COLLATION = 257
 const ELLIPSIS = /(…|\.\.\.)$/
 /** Blanks, punctuation and zeros carry nothing, as at the end of "2027-01-08T00:00:00Z". */
 const WORD = /\p{L}{2,}|[1-9]\d*/gu
@@ -75,6 +77,20 @@ function findInFiles(before: Inventory, after: Inventory): Outcome {
   return tally.outcome
 }
 
+/** A key with a collation that only the service knows cannot be looked up. SQLite then copies the rows, and indexes that copy. */
+function findJoinable(database: DatabaseSync, { name, key, columns }: CountedTable): string {
+  const table = `back.${quoted(name)}`
+  const compare = (column: string): string => `${quoted(column)} = 0`
+  try {
+    database.prepare(`SELECT 1 FROM ${table} WHERE ${key.map(compare).join(' AND ')}`)
+    return table
+  } catch (error) {
+    if ((error as { errcode?: number }).errcode !== MISSING_COLLATION) throw error
+  }
+  const plain = columns.map((one) => `${quoted(one)} COLLATE BINARY AS ${quoted(one)}`)
+  return `(WITH copy AS MATERIALIZED (SELECT ${plain.join()} FROM ${table} NOT INDEXED) SELECT * FROM copy)`
+}
+
 function findInTable(before: Inventory, after: Inventory, table: CountedTable): Finding[] {
   const back = findSuccessor(before, after, table)
   const { name: subject, key, count: of } = table
@@ -89,9 +105,8 @@ function findInTable(before: Inventory, after: Inventory, table: CountedTable): 
     const isKept = back.columns.includes(column) ? `${was} IS y.${quoted(column)} COLLATE BINARY` : '0'
     return `total(CASE WHEN ${mayBeCut} AND NOT (${isKept}) THEN is_cut(${was}, ${values}) END)`
   }
-  // The key may have a collation that only the service knows.
-  const on = key.map((one) => `y.${quoted(one)} = +x.${quoted(one)} COLLATE BINARY`).join(' AND ')
-  const from = `FROM ${rowsOf('main', table)} CROSS JOIN back.${quoted(back.name)} y ON ${on}`
+  const on = key.map((one) => `y.${quoted(one)} = +x.${quoted(one)}`).join(' AND ')
+  const from = `FROM ${rowsOf('main', table)} CROSS JOIN ${findJoinable(database, back)} y ON ${on}`
   return queryCounts(database, table.columns.map(countCut), from).flatMap((count, at) =>
     count > 0 ? judgeChange('truncated', { subject, unit: 'row', fields: [table.columns[at]!], count, of }) : []
   )

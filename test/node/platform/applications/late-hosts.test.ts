@@ -116,7 +116,10 @@ describe('an application on a late host', function () {
     it('may delete the rows of "migrate", but not those that the service has added', async () => {
       const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
       const migrate = sql("INSERT INTO books VALUES ('seed', 1)")
-      const careful = await site.version({ code: '2' }, { data, migrate, revert: sql('DELETE FROM books WHERE isbn = 1') })
+      const careful = await site.version(
+        { code: '2' },
+        { data, migrate, revert: sql('DELETE FROM books WHERE isbn = 1') }
+      )
       const careless = await site.version({ code: '3' }, { data, migrate, revert: sql('DELETE FROM books') })
       await site.install(good)
       await site.upgrade(careful)
@@ -129,7 +132,10 @@ describe('an application on a late host', function () {
 
     it('must keep the later rows of a database that was unreadable after "migrate"', async () => {
       const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
-      const faulty = await site.version({ code: '2' }, { data, migrate: shell(DAMAGE), revert: sql('DELETE FROM books') })
+      const faulty = await site.version(
+        { code: '2' },
+        { data, migrate: shell(DAMAGE), revert: sql('DELETE FROM books') }
+      )
       await site.install(good)
       await site.upgrade(faulty)
       renameSync(join(site.live, 'storage/sound'), join(site.live, 'storage/db'))
