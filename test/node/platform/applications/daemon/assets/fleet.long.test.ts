@@ -11,7 +11,6 @@ import { BOUND_MS, Site } from '../../../rehearsal/daemon/site.ts'
 const SETTINGS = `name: Shop
 command: node server.cjs
 hosts: { label: role=web }
-data: [public/uploads]
 failureStatuses: [404, 5xx]
 strict: true
 `
@@ -41,6 +40,8 @@ describe('the assets of an application', function () {
   const environment = { ...process.env }
   let site: Site
   let app: Repository
+  /** The first releases have no data, because the edge does not choose between hosts with separate data (N29). */
+  let data = ''
 
   before(async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
@@ -57,7 +58,6 @@ describe('the assets of an application', function () {
       'server.cjs': SERVER,
       'private.txt': 'private',
       'public/.hidden': 'private',
-      'public/uploads/initial.txt': 'private',
       'public/large [1].txt': LARGE
     })
     writeFileSync(site.at('outside.txt'), 'private')
@@ -76,7 +76,7 @@ describe('the assets of an application', function () {
   function deploy(release: string, more = ASSETS + AT_ONCE, wait = '--accept-absent', code = 0): Promise<string> {
     for (const name of readdirSync(app.path('public'))) if (name.startsWith('app-')) rmSync(app.path(`public/${name}`))
     const files = { [`public/app-${release}.js`]: release, 'public/style.css': release }
-    app.commit(`Release ${release}`, { 'upstart-service.yaml': SETTINGS + more, ...files })
+    app.commit(`Release ${release}`, { 'upstart-service.yaml': SETTINGS + data + more, ...files })
     return site.upstart(`deploy shop ${wait}`, code)
   }
   const untilRuns = (version: number, hosts: readonly Host[] = ['a', 'b']) =>
@@ -130,13 +130,9 @@ describe('the assets of an application', function () {
       assert.deepEqual([await get(host, 'app-two.js'), await get(host, 'style.css')], ['two', 'one'])
   })
 
-  it('it never sends data, hidden files or the target of a symlink, and responds to no other method', async () => {
-    const names = ['.hidden', 'uploads/initial.txt', 'inner.txt', 'outer.txt', '..%2Fprivate.txt', '', '%']
-    for (const name of names) assert.equal(await get('a', name), 404, name)
-    assert.equal(await get('a', 'style.css', 'DELETE'), 404)
-  })
-
   it('an offline host stops nobody, and later gets the files of the release that it has skipped', async () => {
+    data = 'data: [public/uploads]\n'
+    app.write({ 'public/uploads/initial.txt': 'private' })
     await site.fleet.processes.stop(daemons.b)
     for (const [at, release] of ['four', 'five'].entries()) {
       await deploy(release)
@@ -145,6 +141,12 @@ describe('the assets of an application', function () {
     await site.fleet.processes.restart(daemons.b)
     await untilGets('b', 'style.css', 'five')
     assert.deepEqual([await get('b', 'app-four.js'), await get('b', 'app-one.js')], ['four', 'one'])
+  })
+
+  it('it never sends data, hidden files or the target of a symlink, and responds to no other method', async () => {
+    const names = ['.hidden', 'uploads/initial.txt', 'inner.txt', 'outer.txt', '..%2Fprivate.txt', '', '%']
+    for (const name of names) assert.equal(await get('a', name), 404, name)
+    assert.equal(await get('a', 'style.css', 'DELETE'), 404)
   })
 
   it('the files of earlier releases stay for a day', async () => {
