@@ -184,6 +184,10 @@ export class Releases {
       : listKeptReleases(this.standings.of(object), served, this.context.limits.keepReleases)
   }
 
+  sealRecord(): void {
+    this.#gossip.ownRecord.seal()
+  }
+
   // ---- what operators see
 
   /** Returns the records of all known peers, with the hosts that this peer only remembers (O31). */

@@ -45,6 +45,7 @@ interface MemoryHost extends ReportSources, Pick<PeerContext, 'log' | 'statement
   readonly standings: Standings
   readonly smokeGate: Pick<SmokeGate, 'isOpen'>
   facts(entry: Entry, object: string): ConstraintFacts
+  sealRecord(): void
 }
 
 interface Soak {
@@ -226,7 +227,10 @@ export class ReleaseMemory {
     if (soakedAt > now) return soakedAt
     const calls = running.reduce((sum, { peer }) => sum + guards.served(peer, entry, object), 0)
     // A deadline may have let the other hosts go on without those calls.
-    return calls >= gates.minimumCalls || running.length > needed ? now : NEVER
+    if (calls < gates.minimumCalls && running.length <= needed) return NEVER
+    // The guard reads this host's record as it was last signed, which may lack the failures at the end of the soak.
+    this.#host.sealRecord()
+    return isOnTrial() ? now : undefined
   }
 
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */

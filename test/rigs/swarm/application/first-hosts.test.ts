@@ -55,6 +55,16 @@ describe('the first host of a simulated release', function () {
     assert.deepEqual(served(), [6, 6, 6, 6])
   })
 
+  it('counts the failures in the last second of its soak @long', async () => {
+    await start(2)
+    // Clients come every 15 s, so the fourth burst decides, less than a second before the soak ends.
+    for (const durationMs of [3000, 3400, 3800, 4200, 4600]) {
+      site.wait(155_100 - (site.now % 15_000))
+      await deploy({ schedule: 'pinned', fault: 'flaky', migrateOnce: { durationMs, ending: 'succeeds' } }, 100_000)
+      assert.notEqual(site.chronicle.releases.at(-1)!.wasCleared, true, `after a migration of ${durationMs} ms`)
+    }
+  })
+
   it('S69: and the second one are the same two hosts each time @long', async () => {
     await start(5)
     for (let count = 0; count < 4; count++) await deploy({ schedule: 'pair', fault: 'errors' }, 45_000)
