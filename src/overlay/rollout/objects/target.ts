@@ -37,6 +37,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { areFindingsAccepted } from '../scheduling/findings.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
+import type { Rehearsals } from '../scheduling/rehearsals.ts'
 import { abortOf } from './aborts.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 import { belongsOn } from './misplacement.ts'
@@ -66,6 +67,7 @@ interface ScheduleContext extends Knowledge {
     readonly takenOff: ReadonlySet<string>
   }
   readonly pieces: { isReady(bundle: string): boolean; soughtSince(bundle: string): number | undefined }
+  readonly rehearsals?: Pick<Rehearsals, 'findObstacle'> | undefined
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
@@ -256,6 +258,7 @@ function delayOf(
   ignoresPace: boolean
 ): number {
   const { object, current } = state
+  if (context.rehearsals?.findObstacle(state, one.entry.hash) !== undefined) return Number.POSITIVE_INFINITY
   // The timers of an object that runs a version count, and it draws no random delay.
   const running = current === null ? undefined : state
   const startsRun = running !== undefined && isRunHastened(one, object, context)

@@ -128,7 +128,6 @@ export class Rehearsals {
 
   /** Starts the rehearsal if one is due. Returns what the upgrade waits for, or undefined if it may continue. */
   awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Delay | undefined {
-    const { statements, self } = this.#context
     const { hash } = target.entry
     if (this.#ofRuns.get(state.object)?.run.entry.hash === hash) return { reason: REHEARSING, inMs: undefined }
     if (!this.#protect(state, hash).comparesData) return undefined
@@ -137,11 +136,11 @@ export class Rehearsals {
     this.#cancelNeedless(state, plan)
     if (plan.pending !== undefined)
       return { reason: plan.pending.request.step === 'run' ? REHEARSING : READING, inMs: undefined }
-    const obstacle = this.#findObstacle(state, hash)
+    const obstacle = this.findObstacle(state, hash)
     if (obstacle !== undefined) return { reason: { kind: 'comparison', sentence: obstacle }, inMs: undefined }
     const { rehearsal } = this.#protect(state, hash, plan.wish)
     if (rehearsal === 'none' || plan.wish === null || this.#isLeftToRun(state, target)) return undefined
-    const isDone = state.rehearsal?.entry === hash && state.rehearsal.retries === statements.retries(hash, self)
+    const isDone = this.#isCurrent(state.rehearsal, hash)
     if (rehearsal === 'form')
       return isDone ? undefined : this.#run(state.object, plan, target, { step: 'run', scope: 'conversions' })
     const isLeading = plan.wish.peers === 'all' || goesFirst(decodeVersion(target.upgrade).schedule.when, facts)
@@ -243,15 +242,20 @@ export class Rehearsals {
 
   /** Returns the last comparison of an entry, unless an operator has asked for another since. */
   #findComparison({ comparison }: ObjectState, entry: string): StoredResult | undefined {
+    return this.#isCurrent(comparison, entry) ? comparison : undefined
+  }
+
+  /** Whether a test was of this entry, and no `retry` has followed it. */
+  #isCurrent(test: StoredResult['displaced'], entry: string): boolean {
     const { statements, self } = this.#context
-    return comparison?.entry === entry && comparison.retries === statements.retries(entry, self)
-      ? comparison
-      : undefined
+    return test?.entry === entry && test.retries === statements.retries(entry, self)
   }
 
   /** Says why this peer could not compare its data. Another try would stop the service again, so that is the operator's decision. */
-  #findObstacle(state: ObjectState, entry: string): string | undefined {
-    const last = this.#findComparison(state, entry)
+  findObstacle(state: ObjectState, entry: string): string | undefined {
+    const { comparison } = state
+    const isDisplaced = this.#isCurrent(comparison?.displaced, entry)
+    const last = this.#findComparison(state, isDisplaced ? comparison!.entry : entry)
     if (last?.result.level === undefined || !this.#protect(state, entry).comparesData) return undefined
     return sortOut(this.#accepted, state, last).open.find(({ rank }) => rank === 'unknown')?.text
   }
@@ -377,7 +381,11 @@ export class Rehearsals {
         ? comparison.onCompared(request.attempt, stored, open)
         : comparison.onControlled(stored, open)
     if (comparison.needsControl) this.#ask(state.object, plan, { step: 'control' }, READING)
-    if (final !== undefined) this.#record(owner, { ...state, comparison: final }, final)
+    if (final === undefined) return
+    const before = state.comparison
+    const hasFallenBack = before !== undefined && before.result.version > final.result.version
+    const kept = hasFallenBack ? { ...final, displaced: { entry: before.entry, retries: before.retries } } : final
+    this.#record(owner, { ...state, comparison: kept }, kept)
   }
 
   #recordRehearsal(owner: RehearsedObject, rehearsal: StoredResult): void {
@@ -493,7 +501,7 @@ export class Rehearsals {
       const { object, failures } = state
       const halts = (stored: StoredResult): boolean =>
         failures.some(({ entry, finding }) => entry === stored.entry && finding !== undefined) ||
-        this.#findObstacle(state, stored.entry) !== undefined
+        this.findObstacle(state, stored.entry) !== undefined
       const one = judgeObject(this.#accepted, state, halts)
       if (one === undefined) return []
       this.#published.set(object, failures)

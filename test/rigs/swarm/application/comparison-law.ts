@@ -1,7 +1,7 @@
 /**
  * Gives the hosts different data, plays their comparisons, and judges law 19: no host commits a version that has lost some of its data
- * unless an operator has accepted that, and no host halts for anything else (SPEC L55). What an attempt has lost is decided when its
- * version starts, so the law holds whether or not the peer asks for a comparison.
+ * unless an operator has accepted that, no host halts for anything else, and none keeps repeating a comparison that cannot run (SPEC L55).
+ * What an attempt has lost is decided when its version starts, so the law holds whether or not the peer asks for a comparison.
  */
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
@@ -22,6 +22,9 @@ const AT_LIMIT: HaltingFinding = {
   text: 'the comparison ran out of time'
 }
 
+/** Each try stops the service. A host may try again when a `retry` arrives late, and when an earlier release becomes current. */
+const MAX_TRIES_IN_VAIN = 3
+
 /** The versions whose migrations an attempt has run, and what they have lost. */
 interface Attempt {
   readonly releases: readonly ShippedRelease[]
@@ -38,6 +41,8 @@ export class HostData {
   readonly #attempts = new Map<Machine, Attempt>()
   /** The hosts that have seen their old version clear its sessions. A real one stores that. */
   readonly #learned = new Set<Machine>()
+  /** How often a process has failed to compare a version since the operator last signed something. */
+  readonly #triesInVain = new Map<string, number>()
 
   constructor(seen: Observations, clearsSessions: boolean) {
     this.#seen = seen
@@ -70,9 +75,19 @@ export class HostData {
       // That may hold the roll-out up, but it is no reason to suspect the release.
       release.wasTroubled = true
       attempt.hasBeenUnreadable = true
+      this.#judgeRepetition(machine, release)
       return [AT_LIMIT]
     }
     return [...attempt.losses, ...(this.#clearsSessions && !this.#learned.has(machine) ? [SESSIONS] : [])]
+  }
+
+  #judgeRepetition(machine: Machine, { version }: ShippedRelease): void {
+    const { chronicle, journal } = this.#seen
+    const signed = chronicle.statements.length + chronicle.releases.length
+    const key = [machine.init.annex!.startId, version, signed].join(' ')
+    const tries = (this.#triesInVain.get(key) ?? 0) + 1
+    this.#triesInVain.set(key, tries)
+    if (tries > MAX_TRIES_IN_VAIN) journal.report('law 19', `${machine.id} keeps trying to compare version ${version}`)
   }
 
   /** Returns what remains of that after the old version has started again. */
