@@ -61,7 +61,7 @@ describe('the import of a running application (real peers)', function () {
     await run(`upstart host set desk-1 proxy=Desk=127.0.0.1:${port}`)
     await run(START)
     await until('the old installation serves', () => fetchText(port, '/').then(Boolean, () => false), 60_000)
-    printed = (await run('upstart deploy', 5)).match(/upstart adopt Desk --[^;\n]+/g)!
+    printed = (await run('upstart deploy', 5)).match(/upstart adopt --data \S+ Desk --[^;\n]+/g)!
   })
   after(async () => {
     await shell('test -f old.pid && kill $(cat old.pid)', reader.directory, reader.environment)
@@ -78,7 +78,9 @@ describe('the import of a running application (real peers)', function () {
   it("the printed command finds a host's peer in its configuration file", async () => {
     writeFileSync(at('peer.yaml'), `data: ${at('desk/.upstart/desk-1')}\n`)
     const environment = { UPSTART_PEER_CONFIG: at('peer.yaml'), UPSTART_CONTEXT: 'none' }
-    assert.match(await run(adopt(`${uploads()} --dry-run`), 0, environment), /unpack the files of Desk/)
+    // Only a practice fleet's advice names the data directory.
+    const onHost = adopt(`${uploads()} --dry-run`).replace(/--data \S+ /, '')
+    assert.match(await run(onHost, 0, environment), /unpack the files of Desk/)
   })
 
   it('Z17: --at-most counts the start of the trial', async () => {
