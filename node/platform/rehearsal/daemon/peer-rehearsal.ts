@@ -343,9 +343,7 @@ export async function reverseOnPeer(
   migrated: string
 ): Promise<string | undefined> {
   const { object, peer, group, host, settings, signal } = init
-  const { rollback, isCorrected } = await planVersions(init, join(host.directory, ROLLBACK))
-  // The rollback of a corrected class gives back the format from before the faulty version, so every entry would differ.
-  if (isCorrected === true && settings.release === undefined) return undefined
+  const { rollback } = await planVersions(init, join(host.directory, ROLLBACK))
   // Without `revert`, the rollback of a release only installs the earlier code.
   if (rollback?.migration?.module == null || decodeModule(rollback.migration.module).role === 'restore')
     return undefined
@@ -518,11 +516,14 @@ async function planVersions(
   const next = await planVersion(schema, object, upgraded, bundlePath, { version: from.version, future })
   const found = rollbackDirectory && (await unpackRollback(entry, bundlePath, schema, rollbackDirectory))
   if (!found || found.schema.at(object, found.version) === undefined) return { old, next, rollback: undefined }
+  const { kind, repeats } = decodeVersion(found.schema.at(object, found.version)!.upgrade)
+  // The rollback of a replacement gives back the format from before the replaced version, so all of this host's data would differ.
+  const runsReplaced = schema.replaced.has(schema.at(object, from.version)!.entry.hash)
+  if (runsReplaced && kind !== 'rollback') return { old, next, rollback: undefined }
   const pathOf: BundlePath = async (sha256) => (sha256 === found.bundle ? rollbackDirectory : await bundlePath(sha256))
   const oldest = upgraded.past[0] ?? version
   const past = found.schema.past(object, found.version).filter((one) => one >= oldest)
   const undone = { past, current: found.version, future: [] }
   const rollback = await planVersion(found.schema, object, undone, pathOf, { version, future: [] })
-  const { kind, repeats } = decodeVersion(found.schema.at(object, found.version)!.upgrade)
   return { old, next, rollback, isCorrected: kind === 'rollback' && repeats! < from.version }
 }
