@@ -48,8 +48,8 @@ for (const name of releasesSince('0.3.0-300431a7'))
       )
 
     /**
-     * Starts the group, with `c` on the previous release. Without a sandbox no peer rehearses, so a finding can come only
-     * from the store.
+     * Starts the group, with `c` on the previous release. Without a sandbox no peer rehearses, so until a retry a finding can
+     * come only from the store.
      * @param boot the boot in which `b` is taken to have asked for its turn
      */
     async function start(boot: string): Promise<number> {
@@ -88,13 +88,18 @@ for (const name of releasesSince('0.3.0-300431a7'))
       await run('wait 2', 3)
       assert.equal(await euros(), JOURNAL_ENTRY.euros)
 
-      if (releasesSince('0.4.0-538c682e').includes(name)) await run('accept 2 --sign me')
-      else {
+      const needsRetry = !releasesSince('0.4.0-538c682e').includes(name)
+      if (needsRetry) {
         // The findings of 0.3.0 have no ids, and an acceptance without them would also cover the unseen losses of other hosts.
         const { remedy } = await run('accept 2 --sign me', 3)
         assert.deepEqual(remedy[0].steps[0].command.argv, ['upstart', 'retry', '2'])
         await run('retry 2 --sign me')
+        await reaches(
+          'the comparison finds the loss again',
+          (status) => member(status, 'a')!.rehearsals!['Journal']!.comparison === 'done'
+        )
       }
+      await run('accept 2 --sign me')
       await reaches(
         'version 2 serves',
         ({ objects }) => objects['Journal']!.version === 2 && objects['Journal']!.serving
@@ -104,7 +109,9 @@ for (const name of releasesSince('0.3.0-300431a7'))
       const { id } = events.find(({ event, version }: any) => event === 'began' && version === 2)
       const ofHalt = async () => (await client.history()).events!.flatMap((one) => (one.id === id ? [one.event] : []))
       await until('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', 120_000, ofHalt)
-      assert.deepEqual(await ofHalt(), ['began', 'ended'])
+      const seen = await ofHalt()
+      // Between a retry and the new finding, the peer may see the problem end.
+      assert.deepEqual(needsRetry ? seen.slice(0, 2) : seen, ['began', 'ended'])
     })
 
     if (releasesSince('0.4.0-538c682e').includes(name))
