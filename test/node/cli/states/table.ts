@@ -87,8 +87,8 @@ class Row {
     const { remedy } = (await fleet.run(['undo'])).error
     assert.deepEqual(
       remedy.map(({ action }: { action: string }) => action),
-      // The host of an application has kept the data from before the release.
-      this.#service === RELEASE ? ['replace', 'roll-back'] : ['replace'],
+      // An application can be rolled back without "revert", and its host has kept the data from before the release.
+      this.#service === RELEASE ? ['roll-back', 'replace', 'roll-back'] : ['replace'],
       'a second undo'
     )
   }
