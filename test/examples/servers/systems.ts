@@ -122,8 +122,10 @@ export const POSTGRES: System = {
   stopSignal: 'SIGINT',
   mounts: (programs) => [
     installed(programs['postgres-15']!),
-    'mount -t tmpfs -o mode=755 tmpfs /opt',
-    `mkdir /opt/postgresql-18 && mount --bind ${programs['postgres-18']} /opt/postgresql-18`
+    // The clone may be in that directory too.
+    'mkdir /run/opt /run/opt-changes',
+    'mount -t overlay overlay -o lowerdir=/opt,upperdir=/run/opt,workdir=/run/opt-changes /opt',
+    `mkdir -p /opt/postgresql-18 && mount --bind ${programs['postgres-18']} /opt/postgresql-18`
   ],
   async prepare(member, site) {
     // pg_upgrade would skip the rows of a table that was created in single-user mode, because it has the id of a system table.
