@@ -178,18 +178,19 @@ class Row {
 
   /**
    * Checks that the only way on from a faulty release is to correct it and deploy again, and corrects it. Where a peer runs the
-   * newest release, its rollback may be offered as a relief.
+   * newest release, its rollback may be offered as a relief, and a rollback that has stopped may be sent again.
    */
-  #correctRelease({ fleetProblems = [], peers, head }: Status, chosen: RemedyOption): void {
+  #correctRelease({ fleetProblems = [], peers, head, log }: Status, chosen: RemedyOption): void {
     if (this.#service !== RELEASE || chosen.action !== 'replace') return
     const isRunning = peers.some(({ objects }) => objects[RELEASE.name]?.version === head.version)
     const ways = fleetProblems
       .flatMap(({ remedy = [] }) => remedy)
       .filter(({ action }) => action === 'replace' || action === 'abort' || (action === 'roll-back' && !isRunning))
-    for (const { steps } of ways)
+    const { restores } = log.at(-1)!
+    for (const { action, steps } of ways)
       assert.deepEqual(
-        steps.map(({ command }) => command?.argv),
-        [['upstart', 'deploy']]
+        steps.map(({ command }) => command?.argv.join(' ')),
+        [action === 'roll-back' && restores !== undefined ? `upstart undo --to ${restores}` : 'upstart deploy']
       )
     correctSources(this.#fleet.path(this.#service.directory))
   }
