@@ -34,7 +34,7 @@ import { resolveSandbox } from '../../peer/processes/sandbox.ts'
 import { BACKGROUND_MS } from '../../platform/rehearsal/plan.ts'
 import { rehearseObject } from '../../platform/rehearsal/rehearsal.ts'
 import { emptyLeg } from '../../platform/rehearsal/report.ts'
-import { unpackRollback } from '../../platform/rehearsal/rollback.ts'
+import { hasReplacedFormat, unpackRollback } from '../../platform/rehearsal/rollback.ts'
 import { readRehearsalSettings } from '../../platform/rehearsal/settings.ts'
 import { currentOf, Stage } from '../../platform/rehearsal/stage.ts'
 import { withPlan } from '../check/check-input.ts'
@@ -299,7 +299,8 @@ class ObjectRehearsal {
     const { object, to } = result
     const { upgrade, className } = this.#schema.at(object, to)!
     const { reads, writes } = this.#listSamples(observers.get(className))
-    const back = await this.#planRollback(result)
+    const isReversible = !hasReplacedFormat(this.#schema, object, this.#held.version)
+    const back = isReversible ? await this.#planRollback(result) : undefined
     const settings = await readRehearsalSettings(await this.#path(this.#upgrade.content.bundle.sha256), className)
     const report = await rehearseObject({
       backgroundMs: BACKGROUND_MS,

@@ -18,6 +18,16 @@ export interface UnpackedRollback {
 }
 
 /**
+ * Whether the data of a version has a format that only replaced versions had. The rollback of their replacement gives back the format
+ * from before them, so it says nothing about a loss.
+ */
+export function hasReplacedFormat(schema: Schema, object: string, version: number): boolean {
+  const reached = schema.versions(object).filter((one) => one.version <= version)
+  const standing = reached.findLastIndex(({ entry }) => !schema.replaced.has(entry.hash))
+  return reached.slice(standing + 1).some(({ upgrade }) => decodeVersion(upgrade).migration === 'hand-written')
+}
+
+/**
  * Unpacks the rollback into a new directory. Returns undefined if the upgrade has no rollback. The signatures of the upgrade
  * cover this code, because it is part of the upgrade's bundle.
  * @param schema a schema whose newest version is the upgrade

@@ -31,7 +31,7 @@ import { type BundlePath, commandVersion } from '../../../peer/processes/chain-p
 import type { HostOptions } from '../../../peer/processes/options.ts'
 import type { FleetAccess } from '../../rehearsal/fleet/fleet-access.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
-import { unpackRollback } from '../../rehearsal/rollback.ts'
+import { hasReplacedFormat, unpackRollback } from '../../rehearsal/rollback.ts'
 import { BACKGROUND_MS } from '../plan.ts'
 import type { Command, Versions } from './database-code.ts'
 import { mustStart } from './earlier-starts.ts'
@@ -514,16 +514,14 @@ async function planVersions(
   const old = await planVersion(schema, object, running, bundlePath)
   const upgraded = { past: pastOf(version), current: version, future: [] }
   const next = await planVersion(schema, object, upgraded, bundlePath, { version: from.version, future })
+  if (hasReplacedFormat(schema, object, from.version)) return { old, next, rollback: undefined }
   const found = rollbackDirectory && (await unpackRollback(entry, bundlePath, schema, rollbackDirectory))
   if (!found || found.schema.at(object, found.version) === undefined) return { old, next, rollback: undefined }
-  const { kind, repeats } = decodeVersion(found.schema.at(object, found.version)!.upgrade)
-  // The rollback of a replacement gives back the format from before the replaced version, so all of this host's data would differ.
-  const runsReplaced = schema.replaced.has(schema.at(object, from.version)!.entry.hash)
-  if (runsReplaced && kind !== 'rollback') return { old, next, rollback: undefined }
   const pathOf: BundlePath = async (sha256) => (sha256 === found.bundle ? rollbackDirectory : await bundlePath(sha256))
   const oldest = upgraded.past[0] ?? version
   const past = found.schema.past(object, found.version).filter((one) => one >= oldest)
   const undone = { past, current: found.version, future: [] }
   const rollback = await planVersion(found.schema, object, undone, pathOf, { version, future: [] })
+  const { kind, repeats } = decodeVersion(found.schema.at(object, found.version)!.upgrade)
   return { old, next, rollback, isCorrected: kind === 'rollback' && repeats! < from.version }
 }
