@@ -7,7 +7,6 @@ import type { CandidateHost } from '../../../../src/upgrade/standing/first-hosts
 import { listCases, suspectOf } from '../health/fleet-health.ts'
 import { findLogged } from '../report/logged-versions.ts'
 import { findFailure, hostsService, isGone, isMisplacedOn, isSwitching } from '../report/peer-status.ts'
-import { isUncompared } from '../report/rehearsal-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status, Symptom } from '../report/status.ts'
 import { type Observed, originOf } from '../report/status-evidence.ts'
 import { isCleared } from './served-releases.ts'
@@ -51,18 +50,15 @@ export function listFailedHosts(status: Observed, object: string): PeerStatus[] 
   const good = status.log.findLast(({ classes, standing }) => classes[0]?.object === object && standing === 'good')
   if (good === undefined) return []
   const origin = originOf(status, good.version)
-  return listServiceHosts(status, object).filter((host) => {
-    if (host.missed || originOf(status, host.objects[object]!.version) === origin) return false
+  return listServiceHosts(status, object).filter(({ missed, objects }) => {
+    const record = objects[object]!
+    if (missed) return false
     // A rollback can be installed only on top of the code that it restores.
-    return hasGivenUp(host, object, good.version) || hasGivenUp(host, object, origin)
+    const failure = findFailure(record, good.version) ?? findFailure(record, origin)
+    // A host that could not compare its data reports no failure, but it also waits for an operator (L55).
+    const isUncompared = record.why?.kind === 'comparison' && record.version < good.version
+    return (failure !== undefined || isUncompared) && originOf(status, record.version) !== origin
   })
-}
-
-/** A host that could not compare its data reports no failure, but it also waits for an operator (L55). */
-function hasGivenUp({ objects, rehearsals }: PeerStatus, object: string, version: number): boolean {
-  if (findFailure(objects[object], version) !== undefined) return true
-  const result = rehearsals?.[object]
-  return result?.version === version && result.level !== undefined && isUncompared(result)
 }
 
 /** Lists those of them that run older code, so that the next `migrateOnce` would wait for them. */

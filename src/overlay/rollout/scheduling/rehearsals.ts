@@ -19,6 +19,7 @@ import { SmallMap } from '../../../small-map.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import { DEFAULT_REHEARSAL_LIMIT_MS } from '../../../upgrade/bundle-facts.ts'
 import {
+  type HaltingFinding,
   haltedBy,
   isAccepted,
   type RehearsalScope,
@@ -255,9 +256,17 @@ export class Rehearsals {
   findObstacle(state: ObjectState, entry: string): string | undefined {
     const { comparison } = state
     const isDisplaced = this.#isCurrent(comparison?.displaced, entry)
-    const last = this.#findComparison(state, isDisplaced ? comparison!.entry : entry)
-    if (last?.result.level === undefined || !this.#protect(state, entry).comparesData) return undefined
-    return sortOut(this.#accepted, state, last).open.find(({ rank }) => rank === 'unknown')?.text
+    const open = isDisplaced
+      ? this.#listOpen(state, comparison!.entry)
+      : this.#listOpen(state, entry).filter(({ rank }) => rank === 'unknown')
+    return open.length > 0 && this.#protect(state, entry).comparesData ? open[0]!.text : undefined
+  }
+
+  /** Lists the findings of the last comparison that still keep this peer from an entry. */
+  #listOpen(state: ObjectState, entry: string): readonly HaltingFinding[] {
+    const last = this.#findComparison(state, entry)
+    if (last?.result.level === undefined || last.result.version <= (state.current?.version ?? 0)) return []
+    return this.#protect(state, entry).comparesData ? sortOut(this.#accepted, state, last).open : []
   }
 
   /** Whether this peer's files will be rehearsed together with the database. */
@@ -384,7 +393,8 @@ export class Rehearsals {
     if (final === undefined) return
     const before = state.comparison
     const hasFallenBack = before !== undefined && before.result.version > final.result.version
-    const kept = hasFallenBack ? { ...final, displaced: { entry: before.entry, retries: before.retries } } : final
+    const isBlocked = hasFallenBack && this.findObstacle(state, before.entry) !== undefined
+    const kept = isBlocked ? { ...final, displaced: { entry: before.entry, retries: before.retries } } : final
     this.#record(owner, { ...state, comparison: kept }, kept)
   }
 

@@ -111,7 +111,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       await until('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', 120_000, ofHalt)
       const seen = await ofHalt()
       // Between a retry and the new finding, the peer may see the problem end.
-      assert.deepEqual(needsRetry ? seen.slice(0, 2) : seen, ['began', 'ended'])
+      assert.match(seen.join(), needsRetry ? /^began,ended(,began,ended)?$/ : /^began,ended$/)
     })
 
     if (releasesSince('0.4.0-538c682e').includes(name))
