@@ -208,7 +208,8 @@ export class ShopHosts {
     const when = canary === undefined ? 'immediately()' : `canary({ where: { name: '${canary.name}' }, soak: '1h' })`
     // On a busy machine a good version can be slow too, and its roll-out must not halt.
     const limits = `failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true${defect === 'slow' ? ', slowerThanBaseline: true' : ''}`
-    const schedule = `past: 'subtype', schedule: { when: ${when}, constraints: [guard({ ${limits} })] },`
+    // A rehearsal would find the defect before any client suffers from it.
+    const schedule = `past: 'subtype', rehearse: 'none', schedule: { when: ${when}, constraints: [guard({ ${limits} })] },`
     writeFileSync(
       join(source, 'upgrade.ts'),
       `import { canary, defineUpgrade, guard, immediately } from 'upstart-peer'
