@@ -8,6 +8,7 @@ import { drawServerScenario } from '../../../sim/random/servers.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 import { readReplay } from '../../../sim/swarm/replay-file.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { rolling } from '../../../src/schedule/dsl.ts'
 
 describe('sim/fleet/simulator, in long runs', () => {
   it('M76: seeds that once revealed missed notifications pass', function () {
@@ -55,18 +56,40 @@ describe('sim/fleet/simulator, in long runs', () => {
 
   it('M18: a member may wait for an exclusion if its backup has a grant to a member that has left since', () => {
     // Only some timings of this scenario take the backup while the grant is held.
-    const { violations, halted } = run({ ...drawScenario(799_970_242).scenario, seed: 10 })
+    const { violations, halted } = run({ ...drawScenario(799_970_242).scenario, seed: 8 })
     assert.deepEqual(violations, [])
     assert.match(halted!.why, /a restore has kept a grant in force/)
   }).timeout(300_000)
 
   it('M18: the status names a member that has left, if a restore has lost the only record of its release', () => {
-    const simulator = new Simulator(drawScenario(898_222).scenario, {})
-    const { violations, halted } = simulator.run()
-    assert.deepEqual(violations, [])
-    assert.match(halted!.why, /a restore has kept a grant in force/)
-    for (const node of [0, 2])
-      assert.deepEqual(listRosters((simulator.machines[node]!.peer as Peer).queries)[0]!.awaited, ['P0000001'])
+    const schedule = { ...immediateSchedule, constraints: [rolling({ by: 'group', unavailable: 1 })] }
+    const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true, schedule } as const
+    const actions = [
+      ...[0, 20_000, 120_000].map((atMs) => ({ atMs, ...upgrade })),
+      { atMs: 5_000, what: 'roster', group: 0, number: 1 },
+      { atMs: 40_000, what: 'roster', group: 0, number: 2, members: [0, 2] },
+      { atMs: 41_000, what: 'leave', node: 1 }
+    ]
+    let halts = 0
+    // At some of these times, the third member goes down with a grant to the second one.
+    for (let atMs = 20_100; atMs < 23_000; atMs += 100) {
+      const faults = [
+        { atMs: 15_000, what: 'copy', node: 0 },
+        { atMs, what: 'crash', node: 2, downMs: 70_000 },
+        { atMs: 80_000, what: 'restore', node: 0, downMs: 500 },
+        { atMs: 100_000, what: 'stop' }
+      ]
+      const group = { seed: 1, peers: 3, groupSize: 3, writesPerSecond: 0, durationMs: 600_000 }
+      const simulator = new Simulator(scenario({ ...group, actions, faults }), {})
+      const { violations, halted } = simulator.run()
+      assert.deepEqual(violations, [], `a crash at ${atMs} ms`)
+      if (halted == null) continue
+      halts += 1
+      assert.match(halted.why, /a restore has kept a grant in force/)
+      for (const node of [0, 2])
+        assert.deepEqual(listRosters((simulator.machines[node]!.peer as Peer).queries)[0]!.awaited, ['P0000001'])
+    }
+    assert.ok(halts > 0)
   }).timeout(300_000)
 
   it('M81, M82: seeds with migrateOnce, and with a fork, an abort or a restore, keep its laws', () => {
