@@ -10,8 +10,8 @@ import { testFleet } from '../src/upgrade/fleet.ts'
 import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
 /** The bounds keep tests, sources and libraries that are already bundled out of the package. */
-const MOST_BYTES = 6_600_000
-const MOST_UNPACKED_BYTES = 23_000_000
+const MOST_BYTES = 7_000_000
+const MOST_UNPACKED_BYTES = 24_700_000
 
 interface Packed {
   filename: string
