@@ -5,7 +5,7 @@ import { listRosters } from '../../../node/peer/status/report/roster-status.ts'
 import { run, Simulator } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { drawServerScenario } from '../../../sim/random/servers.ts'
-import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
+import { type Action, type Fault, immediateSchedule, scenario } from '../../../sim/scenario.ts'
 import { readReplay } from '../../../sim/swarm/replay-file.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { rolling } from '../../../src/schedule/dsl.ts'
@@ -64,7 +64,7 @@ describe('sim/fleet/simulator, in long runs', () => {
   it('M18: the status names a member that has left, if a restore has lost the only record of its release', () => {
     const schedule = { ...immediateSchedule, constraints: [rolling({ by: 'group', unavailable: 1 })] }
     const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true, schedule } as const
-    const actions = [
+    const actions: Action[] = [
       ...[0, 20_000, 120_000].map((atMs) => ({ atMs, ...upgrade })),
       { atMs: 5_000, what: 'roster', group: 0, number: 1 },
       { atMs: 40_000, what: 'roster', group: 0, number: 2, members: [0, 2] },
@@ -73,7 +73,7 @@ describe('sim/fleet/simulator, in long runs', () => {
     let halts = 0
     // At some of these times, the third member goes down with a grant to the second one.
     for (let atMs = 20_100; atMs < 23_000; atMs += 100) {
-      const faults = [
+      const faults: Fault[] = [
         { atMs: 15_000, what: 'copy', node: 0 },
         { atMs, what: 'crash', node: 2, downMs: 70_000 },
         { atMs: 80_000, what: 'restore', node: 0, downMs: 500 },

@@ -37,7 +37,6 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { areFindingsAccepted } from '../scheduling/findings.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
-import type { Rehearsals } from '../scheduling/rehearsals.ts'
 import { abortOf } from './aborts.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 import { belongsOn } from './misplacement.ts'
@@ -67,7 +66,7 @@ interface ScheduleContext extends Knowledge {
     readonly takenOff: ReadonlySet<string>
   }
   readonly pieces: { isReady(bundle: string): boolean; soughtSince(bundle: string): number | undefined }
-  readonly rehearsals?: Pick<Rehearsals, 'findObstacle'> | undefined
+  readonly rehearsals?: { findObstacle(state: ObjectState, entry: string): string | undefined } | undefined
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
