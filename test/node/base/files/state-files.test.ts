@@ -118,7 +118,7 @@ describe('host: copies of state', () => {
     const script = `const { removeTree } = await import(${module}); await removeTree(${JSON.stringify(from)})`
     const args = ['--input-type=module', '--eval', script]
     const { status, stderr } = spawnSync(process.execPath, args, { uid: 65534, encoding: 'utf8', cwd: '/' })
-    if (status !== 0 && !stderr.includes(from)) return this.skip() // lacks: a checkout that other users may read
+    if (status !== 0 && !stderr?.includes(from)) return this.skip() // lacks: a checkout that other users may read
     assert.deepEqual([status, existsSync(from)], [0, false], stderr)
   })
 
