@@ -19,7 +19,7 @@ export interface UnpackedRollback {
 
 /**
  * Whether the data of a version has a format that only replaced versions had. The rollback of their replacement gives back the format
- * from before them, so it says nothing about a loss.
+ * from before them, so its result cannot be compared with that data.
  */
 export function hasReplacedFormat(schema: Schema, object: string, version: number): boolean {
   const reached = schema.versions(object).filter((one) => one.version <= version)

@@ -67,7 +67,7 @@ export interface StoredResult {
   lists?: RehearsalLists
   /** If a rehearsal has included the shared database, identifies the run that it was for, and the runs that had begun before (L54). */
   basis?: string
-  /** A later version that could not be compared. It waits while this result halts the host, which would try the two in turn (L48). */
+  /** A later version that could not be compared. Without this field, a host that this result halts would try both in turn (L48). */
   displaced?: { entry: string; retries: number }
 }
 

@@ -181,7 +181,7 @@ export class LongComparison {
       if (!shows(hasty) || valuesAt(hasty.uniform, spot) !== valuesAt(runs.uniform, spot)) return undefined
     }
     if ((await this.#hasLateWork(short)) || (await this.#isExplainedByOrder(runs, spot))) return undefined
-    // Calls in a row take longer than overlapping ones, and that time may be enough for a delayed message to hide the same result.
+    // Calls in a row take longer than overlapping ones. A delayed message may arrive in that time, so they are also tried quickly.
     if (await this.#isExplainedByOrder(await playPair(setup, { ...short, pace: HASTY }), spot)) return undefined
     const real = await findRealPace(short, showsIn)
     return real && { ...(await playPair(setup, real)), spot, varying: [], isDoubtful: false }
