@@ -46,7 +46,7 @@ type Said = StatementBody extends infer Body
 /** The pause after a poll is this many times as long as the poll, so that polling does not slow the peers down. */
 const PAUSE_FOR_POLL = 12
 const LEAST_PAUSE_MS = 40
-const MOST_PAUSE_MS = 150
+const MOST_PAUSE_MS = 600
 
 /** Polls until a condition holds. @throws Error with `what` and the result of `explain`, after a timeout */
 export async function until(
