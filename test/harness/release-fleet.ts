@@ -1,16 +1,14 @@
 /** A fleet of `upstart-peer` processes, and an HTTP application that is released to it again and again from a service file. */
 import assert from 'node:assert/strict'
-import { existsSync, mkdtempSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { existsSync } from 'node:fs'
 import { readSigners } from '../../node/cli/options.ts'
 import type { Status } from '../../node/index.ts'
 import { type Envelope, parseEntry, signEntry } from '../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { inProcess } from '../node/cli/in-process.ts'
-import { type Daemon, LiveFleet, until } from './fleet.ts'
+import { type Daemon, until } from './fleet.ts'
 import { freePort } from './free-port.ts'
-import { removeDirectory } from './removal.ts'
+import { OpenFleet } from './open-fleet.ts'
 import { Repository } from './repository.ts'
 
 export const SERVICE = 'Shop'
@@ -40,9 +38,7 @@ interface HostOptions {
   flags?: readonly string[]
 }
 
-export class ReleaseFleet {
-  readonly directory = mkdtempSync(join(tmpdir(), 'upstart-releases-'))
-  readonly live = LiveFleet.in(this.directory)
+export class ReleaseFleet extends OpenFleet {
   readonly app = new Repository(this.path('app'))
   readonly #environment: NodeJS.ProcessEnv
   readonly #flags: readonly string[]
@@ -53,6 +49,7 @@ export class ReleaseFleet {
   settings = SETTINGS
 
   private constructor(environment: NodeJS.ProcessEnv, flags: readonly string[]) {
+    super()
     this.#flags = flags
     this.#environment = environment
   }
@@ -63,14 +60,9 @@ export class ReleaseFleet {
    */
   static async start(environment: NodeJS.ProcessEnv = {}, flags: readonly string[] = []): Promise<ReleaseFleet> {
     const fleet = new ReleaseFleet(environment, flags)
-    for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
-      assert.equal((await inProcess(fleet.directory, line.split(' '), 'upstart')).code, 0)
+    await fleet.createRoot()
     fleet.first = await fleet.startHost('first')
     return fleet
-  }
-
-  path(name: string): string {
-    return join(this.directory, name)
   }
 
   /** Starts a peer, or starts it again, possibly with the program of another release. */
@@ -159,11 +151,5 @@ export class ReleaseFleet {
       await client.injectUpgrade({ envelope, piece })
     }
     await client.close()
-  }
-
-  async close(): Promise<void> {
-    await this.live.processes.end('SIGTERM')
-    await this.live.close()
-    removeDirectory(this.directory)
   }
 }

@@ -3,14 +3,11 @@
  * and every sale that a till has acknowledged is remembered.
  */
 import assert from 'node:assert/strict'
-import { mkdtempSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import type { Status } from '../../node/index.ts'
 import { inProcess } from '../node/cli/in-process.ts'
-import { type Daemon, LiveFleet, until } from './fleet.ts'
+import { type Daemon, until } from './fleet.ts'
 import { freePort } from './free-port.ts'
-import { removeDirectory } from './removal.ts'
+import { OpenFleet } from './open-fleet.ts'
 import { Repository } from './repository.ts'
 
 const BOUND_MS = 300_000
@@ -34,11 +31,9 @@ export interface Till {
   isOn: boolean
 }
 
-export class TillFleet {
-  readonly directory = mkdtempSync(join(tmpdir(), 'upstart-tills-'))
+export class TillFleet extends OpenFleet {
   readonly tills: Till[] = []
-  readonly #live = LiveFleet.in(this.directory)
-  readonly #app = new Repository(join(this.directory, 'app'))
+  readonly #app = new Repository(this.path('app'))
   #sold = 0
 
   /**
@@ -50,8 +45,7 @@ export class TillFleet {
     environment: NodeJS.ProcessEnv = {},
     programs: readonly string[] = []
   ): Promise<void> {
-    for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
-      assert.equal((await inProcess(this.directory, line.split(' '), 'upstart')).code, 0)
+    await this.createRoot()
     for (const [at, own] of flags.entries()) {
       const name = `till-${at + 1}`
       const port = await freePort()
@@ -59,7 +53,7 @@ export class TillFleet {
       const bootstrap = this.tills.map(({ daemon }) => daemon.addresses[0]!)
       const init = { name, group: 'shops', bootstrap, environment, flags: ['--name', name, ...listening, ...own] }
       const program = programs[at]
-      const daemon = await this.#live.processes.spawn({ ...init, ...(program && { program }) })
+      const daemon = await this.live.processes.spawn({ ...init, ...(program && { program }) })
       this.tills.push({ name, daemon, port, sales: [], isOn: true })
     }
     const isFormed = async () => (await this.status()).peers.filter(({ release }) => release).length === flags.length
@@ -79,7 +73,7 @@ export class TillFleet {
 
   #run(tills: readonly Till[], args: readonly string[]): ReturnType<typeof inProcess> {
     const peers = tills.flatMap(({ daemon }) => ['--peer', daemon.addresses[0]!])
-    return inProcess(this.#app.directory, [...args, '--root', join(this.directory, 'root.json'), ...peers], 'upstart')
+    return inProcess(this.#app.directory, [...args, '--root', this.path('root.json'), ...peers], 'upstart')
   }
 
   sign(...args: string[]): ReturnType<typeof inProcess> {
@@ -87,7 +81,7 @@ export class TillFleet {
   }
 
   signAt(tills: readonly Till[], ...args: string[]): ReturnType<typeof inProcess> {
-    return this.#run(tills, [...args, '--sign', join(this.directory, 'me')])
+    return this.#run(tills, [...args, '--sign', this.path('me')])
   }
 
   /** @param tills the hosts that may be asked */
@@ -110,11 +104,11 @@ export class TillFleet {
   /** By default, the peer gets no time to say goodbye, as when the plug is pulled. */
   async switchOff(till: Till, signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL'): Promise<void> {
     till.isOn = false
-    await this.#live.processes.stop(till.daemon, signal)
+    await this.live.processes.stop(till.daemon, signal)
   }
 
   async switchOn(till: Till): Promise<void> {
-    await this.#live.processes.restart(till.daemon)
+    await this.live.processes.restart(till.daemon)
     till.isOn = true
   }
 
@@ -143,11 +137,5 @@ export class TillFleet {
     const acknowledged = [...till.sales]
     const kept = new Set((await this.#ask(till, 'sales'))?.split('\n'))
     return acknowledged.filter((sale) => !kept.has(sale))
-  }
-
-  async close(): Promise<void> {
-    await this.#live.processes.end('SIGTERM')
-    await this.#live.close()
-    removeDirectory(this.directory)
   }
 }

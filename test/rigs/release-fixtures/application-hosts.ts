@@ -1,9 +1,12 @@
 /** Runs a stored fleet whose applications respond to `/edition` with the name of their commit. */
+import assert from 'node:assert/strict'
+import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { until as poll } from '../../../test/harness/fleet.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
-import { commitDirectory } from './desk.ts'
+import { Repository } from '../../../test/harness/repository.ts'
+import { inProcess } from '../../../test/node/cli/in-process.ts'
 import { launchPeer, type Place, until, upstart } from './programs.ts'
 
 const INSTALL_MS = 240_000
@@ -69,19 +72,30 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     return this.runAt(name, 'status')
   }
 
-  /** Waits until the status of a host meets a condition. @returns that status */
+  /**
+   * Waits until the status of a host meets a condition. The command runs in this process, because starting one for each poll
+   * would take a whole core.
+   * @returns that status
+   */
   async untilStatus(name: Host, what: string, holds: (status: any) => boolean): Promise<any> {
+    const args = ['status', '--json', '--root', 'root.json', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!]
     let status: unknown
     await until(what, async () => {
-      status = await this.status(name)
+      const { code, out, error } = await inProcess(this.place.directory, args, 'upstart')
+      assert.equal(code, 0, error + out)
+      status = JSON.parse(out)
       return holds(status)
     })
     return status
   }
 
+  portOf(name: Host, service: Service): number {
+    return this.#hosts.get(name)!.ports.get(service)!
+  }
+
   /** Sends a request to the listener of a service, as a POST if it has a body. @returns undefined for the status 404 */
   async ask(name: Host, service: Service, path: string, body?: string): Promise<string | undefined> {
-    const url = `http://127.0.0.1:${this.#hosts.get(name)!.ports.get(service)}/${path}`
+    const url = `http://127.0.0.1:${this.portOf(name, service)}/${path}`
     const request = body === undefined ? {} : { method: 'POST', body }
     const response = await fetch(url, { ...request, headers: { connection: 'close' } })
     const text = await response.text()
@@ -101,11 +115,16 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     for (const name of names) await this.untilResponds(name, service, 'edition', edition)
   }
 
-  /** Commits an edition of a service. @returns the directory of its repository */
+  protected repositoryOf(service: Service): string {
+    return service.toLowerCase()
+  }
+
+  /** Commits the files of an edition on top of those that the service has. @returns the directory of its repository */
   commit(service: Service, edition: string): string {
-    const name = service.toLowerCase()
-    commitDirectory(join(this.place.directory, name), join(this.#programs, name, edition), edition)
-    return name
+    const repository = join(this.place.directory, this.repositoryOf(service))
+    cpSync(join(this.#programs, service.toLowerCase(), edition), repository, { recursive: true })
+    new Repository(repository).commit(edition)
+    return this.repositoryOf(service)
   }
 
   /** Deploys an edition, and waits only until these hosts serve it. */

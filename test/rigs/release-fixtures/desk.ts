@@ -9,109 +9,83 @@
  * - `answers.json` maps the names of commands to their `--json` output.
  */
 import assert from 'node:assert/strict'
-import { cpSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { until as poll } from '../../../test/harness/fleet.ts'
-import { freePort } from '../../../test/harness/free-port.ts'
-import { Repository } from '../../../test/harness/repository.ts'
-import { createOpenFleet, FAR, launchPeer, type Place, removeCaches, until, upstart } from './programs.ts'
+import { ApplicationHosts } from './application-hosts.ts'
+import { createOpenFleet, FAR, type Place, removeCaches } from './programs.ts'
 
-export const DESK_HOSTS = ['a', 'b', 'late'] as const
-
+const SERVICES = ['Desk', 'Board'] as const
+const DESK_HOSTS = ['a', 'b', 'late'] as const
 const ROLLED_BACK = 3
 const TIME_IS_OVER = 6
 
-export interface DeskHost {
-  daemon: Daemon
-  /** The listeners of the two services. */
-  desk: number
-  board: number
-}
+export type DeskHost = (typeof DESK_HOSTS)[number]
 
-/** Starts a host, which joins the first running peer. */
-export async function startDeskHost(daemons: Daemons, place: Place, name: string): Promise<DeskHost> {
-  const desk = await freePort()
-  const board = await freePort()
-  const other = daemons.all.find(({ process }) => process.exitCode === null && process.signalCode === null)
-  const flags = ['--data', name, '--name', name, '--root', 'root.json', '--report-interval', '1s']
-  const listeners = ['--proxy', `Desk=127.0.0.1:${desk}`, '--proxy', `Board=127.0.0.1:${board}`]
-  const bootstrap = other === undefined ? [] : ['--bootstrap', other.addresses[0]!]
-  return { daemon: await launchPeer(daemons, place, name, ...flags, ...listeners, ...bootstrap), desk, board }
-}
-
-/** Reads a table or a file of Desk, or writes `added` to it. @returns undefined if it does not exist */
-export async function askDesk({ desk }: DeskHost, name: string, added?: string): Promise<unknown> {
-  const request = added === undefined ? {} : { method: 'POST', body: added }
-  const response = await fetch(`http://127.0.0.1:${desk}/${name}`, { ...request, headers: { connection: 'close' } })
-  const body = await response.text()
-  if (response.status === 404 && added === undefined) return undefined
-  if (!response.ok) throw new Error(`/${name} responds with ${response.status}: ${body}`)
-  return JSON.parse(body)
-}
+type Service = (typeof SERVICES)[number]
 
 /** What a client has written to a table or a file on a host. */
-export const deskEntry = (host: DeskHost, name: string): string => `${name} of ${host.daemon.name} — ünïcode`
+export const deskEntry = (host: DeskHost, name: string): string => `${name} of ${host} — ünïcode`
 
-/** A late host may have to rehearse and install several releases. */
-const CATCH_UP_MS = 240_000
-
-export async function untilEdition(hosts: readonly DeskHost[], edition: string): Promise<void> {
-  const listServed = () => Promise.all(hosts.map((one) => askDesk(one, 'edition').catch(String)))
-  const describe = async () => [await listServed(), hosts.map(({ daemon }) => daemon.stderr.slice(-5))]
-  const isServed = async () => (await listServed()).every((one) => one === edition)
-  await poll(`the hosts serve the edition "${edition}"`, isServed, CATCH_UP_MS, describe)
-}
-
-/** Commits the files of a directory on top of those that the repository has. */
-export function commitDirectory(repository: string, directory: string, subject: string): void {
-  cpSync(directory, repository, { recursive: true })
-  new Repository(repository).commit(subject)
-}
-
-/** Runs a command that waits for the offline host until its time is over. @returns its output */
-const runBriefly = (place: Place, ...args: string[]): Promise<unknown> =>
-  upstart(place, ...args, '--sign', 'me', '--for', '1s').catch((error: { code: number; stdout: string }) => {
-    if (error.code !== TIME_IS_OVER) throw error
-    return JSON.parse(error.stdout)
-  })
-
-async function release(place: Place, sources: string, hosts: DeskHost[], stopLast: () => Promise<void>) {
-  const run = (...args: string[]) => upstart(place, ...args)
-  const punctual = hosts.slice(0, -1)
-  const commit = (edition: string): void =>
-    commitDirectory(join(place.directory, 'repository'), join(sources, 'desk', edition), edition)
-  const ship = async (edition: string, reached: DeskHost[], ...written: string[]): Promise<void> => {
-    commit(edition)
-    await runBriefly(place, 'deploy', 'repository')
-    await untilEdition(reached, edition)
-    for (const name of written) for (const one of reached) await askDesk(one, name, deskEntry(one, name))
+export class Desk extends ApplicationHosts<DeskHost, Service> {
+  constructor(place: Place, programs: string) {
+    super(place, programs, SERVICES)
   }
-  await run('deploy', join(sources, 'board'), '--sign', 'me')
-  await ship('first', hosts, 'tickets', 'upload')
-  await stopLast()
-  await ship('labels', punctual, 'labels')
-  commit('faulty')
-  await assert.rejects(run('deploy', 'repository', '--sign', 'me', '--for', '3m'), { code: ROLLED_BACK })
-  await ship('corrected', punctual, 'notes')
-  await runBriefly(place, 'remove', 'Board', '--force', ...FAR)
-  await until('only the offline host has Board', async () => (await run('status')).directives[0]?.pending.length === 1)
-  return { status: await run('status'), history: await run('history') }
+
+  /** Starts or restarts a host, which joins the running ones. @param release the directory of the release that it runs */
+  async start(name: DeskHost, release = this.place.release): Promise<void> {
+    await this.launch(name, { release, environment: {} }, [])
+  }
+
+  /** Reads a table or a file. @returns undefined if it does not exist */
+  async read(host: DeskHost, name: string): Promise<unknown> {
+    const body = await this.ask(host, 'Desk', name)
+    return body === undefined ? undefined : JSON.parse(body)
+  }
+
+  /** Desk responds with JSON. */
+  override untilEdition(service: Service, edition: string, ...names: DeskHost[]): Promise<void> {
+    return super.untilEdition(service, JSON.stringify(edition), ...names)
+  }
+
+  protected override repositoryOf(): string {
+    return 'repository'
+  }
+}
+
+async function release(desk: Desk, sources: string): Promise<object> {
+  const ship = async (edition: string, reached: DeskHost[], ...written: string[]): Promise<void> => {
+    await desk.ship('Desk', edition, reached)
+    for (const name of written)
+      for (const one of reached) assert.ok(await desk.ask(one, 'Desk', name, deskEntry(one, name)))
+  }
+  await desk.run('deploy', join(sources, 'board'), '--sign', 'me')
+  await ship('first', [...DESK_HOSTS], 'tickets', 'upload')
+  await desk.stop('late', 'SIGTERM')
+  await ship('labels', ['a', 'b'], 'labels')
+  const faulty = desk.run('deploy', desk.commit('Desk', 'faulty'), '--sign', 'me', '--for', '3m')
+  await assert.rejects(faulty, { code: ROLLED_BACK })
+  await ship('corrected', ['a', 'b'], 'notes')
+  // The command waits for the offline host.
+  await desk.run('remove', 'Board', '--force', ...FAR, '--sign', 'me', '--for', '1s').catch((error) => {
+    if (error.code !== TIME_IS_OVER) throw error
+  })
+  await desk.untilStatus(
+    'a',
+    'only the offline host has Board',
+    ({ directives }) => directives[0]?.pending.length === 1
+  )
+  return { status: await desk.run('status'), history: await desk.run('history') }
 }
 
 export async function storeDesk(parent: Place, sources: string): Promise<void> {
   const place = await createOpenFleet(parent, 'desk')
-  place.environment['UPSTART_SETTLE'] = '2s'
-  const daemons = new Daemons(place.directory, 'root.json')
+  const desk = new Desk(place, sources)
   try {
-    const hosts: DeskHost[] = []
-    for (const name of DESK_HOSTS) hosts.push(await startDeskHost(daemons, place, name))
-    place.environment['UPSTART_PEER'] = hosts[0]!.daemon.addresses[0]!
-    await until('all know each other', async () => (await upstart(place, 'status')).peers.length === hosts.length)
-    const answers = await release(place, sources, hosts, () => daemons.stop(hosts.at(-1)!.daemon, 'SIGTERM'))
-    writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(answers))
+    for (const name of DESK_HOSTS) await desk.start(name)
+    await desk.untilStatus('a', 'all know each other', ({ peers }) => peers.length === DESK_HOSTS.length)
+    writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(await release(desk, sources)))
   } finally {
-    await daemons.end('SIGTERM')
+    await desk.close()
   }
   for (const name of DESK_HOSTS) removeCaches(join(place.directory, name))
 }
