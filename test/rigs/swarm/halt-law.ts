@@ -24,8 +24,8 @@ interface KnownHalt {
   readonly disk: Machine['disk']
   /** A peer has stored what it has had from one look to the next. */
   readonly isStored: boolean
-  /** A failed installation halts a cleared version, but does not make it faulty (L52). */
-  readonly wasCleared: boolean
+  /** Whether an installation had failed after the version was cleared. That halts it, but does not make it faulty (L52). */
+  readonly isLateFailure: boolean
 }
 
 /** A halt is followed only while nothing could have ended it, so the law needs no rule for what counts as a recovery. */
@@ -77,18 +77,19 @@ export class HaltLaw {
     const { process, disk } = machine
     const reporter = fleet.machines[indexOfPeer(record.peer)]!
     const isStored = this.#halts.get(machine)?.process === process
-    const wasCleared = (machine.peer as Peer).queries.standings.at(OBJECT, { version }).isCleared
-    this.#halts.set(machine, { version, reporter, process, disk, isStored, wasCleared })
+    const { standing } = (machine.peer as Peer).queries.standings.judge(OBJECT, { version })
+    const isLateFailure = standing === 'good' && record.objects[OBJECT]!.version < version
+    this.#halts.set(machine, { version, reporter, process, disk, isStored, isLateFailure })
   }
 
-  #judge(machine: Machine, { version, wasCleared }: KnownHalt): void {
+  #judge(machine: Machine, { version, isLateFailure }: KnownHalt): void {
     const { journal, episode } = this.#site
     const service = episode.service === 'class' ? 'class' : 'server'
     journal.meet(`S58: a peer has restarted since it knew of the halt of a ${service}`)
     const { standings } = (machine.peer as Peer).queries
     const { standing } = standings.judge(OBJECT, { version })
     if (standing === 'faulty') return
-    if (wasCleared && standings.at(OBJECT, { version }).exceedsLimits) return
+    if (isLateFailure && standings.at(OBJECT, { version }).exceedsLimits) return
     journal.report('S58', `${machine.id} calls version ${version} ${standing}, whose halt it knew before its restart`)
   }
 }

@@ -120,14 +120,14 @@ export interface Kill {
 /** Returns the kills that halt a roll-out until an operator retries the version. The kill for a replaced version halts nothing. */
 export function findKills({ peers, log }: Pick<Status, 'peers' | 'log'>): Kill[] {
   const replaced = new Set(log.flatMap(({ replaces }) => replaces))
+  const servers = new Set(log.flatMap(({ servers = [] }) => servers.map(({ object }) => object)))
   const isInForce = ({ version }: Kill): boolean =>
     log.some((one) => one.version === version && !replaced.has(one.hash))
   return peers
     .filter((peer) => !isGone(peer))
     .flatMap(({ peer, objects }) =>
       Object.entries(objects).flatMap(([object, record]) => {
-        const servers = log.find(({ version }) => version === record.version)?.servers ?? []
-        const isOfServer = record.why?.kind === 'killed' || servers.some((one) => one.object === object)
+        const isOfServer = record.why?.kind === 'killed' || servers.has(object)
         const kill = isOfServer ? findKill(record) : undefined
         return kill === undefined ? [] : [{ peer, object, ...kill }]
       })

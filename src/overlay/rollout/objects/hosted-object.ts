@@ -257,7 +257,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   /** The reason that the record states, unless the object is absent for a planned stop. */
   get publishedReason(): string | Reason | undefined {
     const handOver = this.upgrade?.awaits === 'hooks' ? this.host.outage.reason : undefined
-    return handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
+    const reason = handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
+    // Other peers ignore the crashes of an object whose reason is a kill (`crashesOf`). The record lists the kill as a failure anyway.
+    const isKill = typeof reason === 'object' && reason.kind === 'killed'
+    return isKill && this.isUnstable ? undefined : reason
   }
 
   // ---- the beginning and the end of an upgrade

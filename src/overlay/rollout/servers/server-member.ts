@@ -163,18 +163,12 @@ export class ServerMember {
   /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
   overrule(reason: string | Reason | undefined): string | Reason | undefined {
     if (this.#owner.busy || this.#owner.service === 'stopped') return undefined
-    if (this.#owner.isUp) return this.#publishedHold ?? (reason === undefined ? this.finish?.reason : undefined)
+    if (this.#owner.isUp) return this.hold ?? (reason === undefined ? this.finish?.reason : undefined)
     const isHeld = typeof reason === 'object' && (reason.kind === 'downgrade' || reason.kind === 'pause')
     if (isHeld) return undefined
     return this.readiness?.last?.ready === true && this.#hasExitedSinceReplaced
       ? 'its server keeps crashing'
       : this.readiness?.reason
-  }
-
-  /** Other peers ignore the crashes of a member whose reason is a kill (`crashesOf`). The record lists the kill as a failure anyway. */
-  get #publishedHold(): Reason | undefined {
-    const { hold } = this
-    return hold?.kind === 'killed' && this.#owner.isUnstable ? undefined : hold
   }
 
   onReadiness(event: ReadinessEvent, now: number): void {

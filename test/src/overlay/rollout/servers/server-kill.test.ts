@@ -4,6 +4,7 @@ import { recordSchema } from '../../../../../src/overlay/protocol/record.ts'
 import { statusIn } from '../../../../../src/overlay/protocol/version-status.ts'
 import { OBJECT } from '../../lone-peer.ts'
 import { B, ClusterMember } from '../cluster-member.ts'
+import { crashRepeatedly } from '../turn-steps.ts'
 
 const KILLED = { ok: true, reason: '', killed: 'it did not stop in time' }
 
@@ -79,6 +80,21 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     assert.equal(member.shown.crashes, undefined)
     for (const record of [member.shown, { ...member.shown, crashes: 2 }])
       assert.equal(statusIn({ head: entry, objects: { [OBJECT]: record } }, OBJECT, entry).state, 'runs')
+  })
+
+  it('X20: a kill does not hide the crashes of the new version, even if it halts a further version', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    member.others({ version: 2 })
+    installWithKill(member)
+    const readState = () => statusIn({ head: entry, objects: { [OBJECT]: member.shown } }, OBJECT, entry).state
+    crashRepeatedly(member)
+    member.passes(10_000)
+    member.answer('start')
+    member.probe(true)
+    assert.deepEqual([member.shown.serving, readState()], [true, 'sick'])
+    member.release()
+    assert.deepEqual([readState(), member.shown.failed.length, member.pending], ['sick', 1, []])
   })
 
   it('S58: a kill on another peer is remembered across a restart and the exclusion of that peer, until a retry', () => {
