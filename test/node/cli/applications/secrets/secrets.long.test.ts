@@ -126,8 +126,10 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     const left = await send('KEY=hunter-faulty\n', 1, '--host practice-2 --no-canary', [])
     assert.match(left, /previous file, run: upstart secrets --previous --host practice-2/)
     assert.match(await upstart('secrets --previous', 2), /do not all have the same file/)
-    assert.match(await send('KEY=hunter-faulty\n', 1, '', []), /^practice-1, practice-3: left as it was$/m)
-    assert.deepEqual(await keys(), ['hunter-2', 'hunter-2', 'hunter-2'])
+    const said = await send('KEY=hunter-faulty\n', 1, '', [])
+    assert.match(said, /^practice-1, practice-3: left as it was$/m)
+    assert.match(said, /^practice-2: .*has returned to its previous file/m)
+    assert.deepEqual(await keys(), ['hunter-2', 'hunter-2', 'hunter-2'], said)
   })
 
   it('C68: a name stays until the release that lists it has been replaced', async () => {
