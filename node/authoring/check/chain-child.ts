@@ -57,8 +57,11 @@ const LEAST_SHARE = 0.5
 /** A group gets this fraction of the histories, but at least the given number. Each of them is directed at a call between peers. */
 const GROUP_SHARE = 0.8
 const LEAST_IN_GROUP = 100
-/** A history of a group normally takes 15 to 40 ms of CPU time, including its share of the exploration. */
-const CPU_MS_PER_GROUP_HISTORY = 100
+/**
+ * A history of a group normally takes 15 to 40 ms of CPU time, including its share of the exploration. A slow machine must not reach
+ * the limit with ordinary code, or the same seed would give other histories there.
+ */
+const CPU_MS_PER_GROUP_HISTORY = 250
 /** A check with at most this many histories is too short to benefit from the optimizing compiler. */
 const FEW_HISTORIES = 200
 
