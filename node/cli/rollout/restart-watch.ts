@@ -55,10 +55,11 @@ export class RestartWatch {
       this.#seen.set(key, seen)
       if (fault === undefined) return []
       const isOwn = object === this.#object
+      // A member that is down reports the result of its own order. Until then, old crashes may still arrive by gossip.
+      if (isOwn && !serving && open.some((one) => one.peer === peer.peer)) return []
       // A record shows no crashes until there are two, and the first of them may be old.
       if (isOwn && crashes >= Math.max(1, seen.crashes) + NEW_CRASHES) return [fault]
-      const getsOrder = isOwn && open.some((one) => one.peer === peer.peer)
-      return !getsOrder && !serving && now - seen.faultSince! >= DOWN_MS ? [fault] : []
+      return !serving && now - seen.faultSince! >= DOWN_MS ? [fault] : []
     })
     return faults[0]
   }

@@ -315,6 +315,20 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(group.play(new RestartPlan(group.status, WISH)), ['b', 'a', 'c'], 'old crashes prove nothing')
   })
 
+  for (const only of [undefined, 'peer-b'])
+    it(`X22: only its order decides about a member that is down, in a restart of ${only ?? 'all'}`, () => {
+      const group = new Group()
+      const record = Object.assign(group.peers[1]!.objects['Db']!, { serving: false, crashes: 2, reason: 'exited' })
+      const plan = new RestartPlan(group.status, { ...WISH, only })
+      const [order] = group.step(plan).orders
+      // Gossip brings the crashes from before the correction late.
+      record.crashes = 5
+      assert.equal(group.step(plan).end, undefined)
+      group.respond(order!, 'done')
+      group.step(plan)
+      assert.deepEqual(plan.done, ['peer-b'])
+    })
+
   it('X22: a member that always recovers before its turn gets a limited number of orders', () => {
     const group = new Group()
     const plan = new RestartPlan(group.status, WISH)
