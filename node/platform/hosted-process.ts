@@ -29,6 +29,9 @@ serveDaemon({
       import('./applications/sandbox/tasks-and-workers/command-runner.ts'),
       import('./applications/sandbox/unsaved-files.ts'),
       import('./applications/sandbox/lasting-strays.ts'),
-      import('./applications/sandbox/parked-state.ts')
+      import('./applications/sandbox/application-restore.ts'),
+      import('./applications/sandbox/reverted-writes.ts'),
+      import('./rehearsal/sandbox/database-relay.ts'),
+      import('./rehearsal/state/inspection.ts')
     ])
 })

@@ -1,11 +1,10 @@
 /** A pool of worker threads for bundle I/O. Each thread has its own queue, and all peers in a process share the threads. */
 
-import { getCompileCacheDir } from 'node:module'
-import { dirname, extname } from 'node:path'
+import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { hasCode } from '../../../src/error-codes.ts'
 import { decodeError } from '../../../src/errors.ts'
-import { LOADING } from '../../base/startup/loading.ts'
+import { LOADING, sharingCompiled } from '../../base/startup/loading.ts'
 import type { Answer, Request, ThreadData, Work, WorkResult } from './worker-messages.ts'
 
 interface Waiting {
@@ -89,13 +88,6 @@ class Thread {
     if (answer.ok) waiting?.resolve(answer.result)
     else waiting?.reject(decodeError(answer.error))
   }
-}
-
-/** Returns the environment for a worker. An environment variable is the only way to point a worker at the compile cache. */
-function sharingCompiled(): NodeJS.ProcessEnv {
-  const compiled = getCompileCacheDir()
-  // Pass the parent directory, because Node appends a subdirectory for its own version.
-  return compiled === undefined ? process.env : { ...process.env, NODE_COMPILE_CACHE: dirname(compiled) }
 }
 
 function fail(lost: readonly Waiting[], cause?: Error): void {

@@ -219,8 +219,17 @@ const handlers: Handlers = {
   inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
   compile: async () => {
     // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
-    await Promise.all([import('./transform.ts'), import('../../base/sqlite/changed-keys.ts')])
-    await Promise.all([import('../../../src/schedule/custom-api.ts'), extension.compile()])
+    await Promise.all([
+      import('./caller-side-objects.ts'),
+      import('./class-counts.ts'),
+      import('./request-service.ts'),
+      import('./small-heap.ts'),
+      import('./thrown-errors.ts'),
+      import('./transform.ts'),
+      import('../../base/sqlite/changed-keys.ts'),
+      import('../../../src/schedule/custom-api.ts'),
+      extension.compile()
+    ])
     flushCompileCache()
   },
   probe: async ([module]: [string]) => {

@@ -4,8 +4,7 @@
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { hash } from 'node:crypto'
-import { flushCompileCache, getCompileCacheDir } from 'node:module'
-import { dirname } from 'node:path'
+import { flushCompileCache } from 'node:module'
 import { serialize } from 'node:v8'
 import { errorCode } from '../../../../src/error-codes.ts'
 import { type ErrorParts, partsOf, Refusal, type RefusalName } from '../../../../src/errors.ts'
@@ -15,7 +14,7 @@ import { metricsFault } from '../../../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../../../src/versions/form-methods.ts'
 import { ended } from '../../../base/os/process-exit.ts'
 import { statusOf } from '../../../base/os/processes.ts'
-import { LOADING } from '../../../base/startup/loading.ts'
+import { LOADING, sharingCompiled } from '../../../base/startup/loading.ts'
 import { ASYNCHRONOUS_VALID, isAsync } from '../../../library/conversions/author-functions.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../../library/forms/form.ts'
 import { type FormReport, tryForm } from '../../../library/forms/laws.ts'
@@ -92,11 +91,9 @@ interface Reader {
 let idle: Reader | undefined
 
 function start(): Reader {
-  const compiled = getCompileCacheDir()
-  const env = { ...process.env, ...(compiled !== undefined && { NODE_COMPILE_CACHE: dirname(compiled) }) }
   // Modules may print while they are imported. Send that to stderr, because stdout is reserved for the command's own output.
   const child = fork(import.meta.filename, ['--inspect'], {
-    env,
+    env: sharingCompiled(),
     execArgv: [...LOADING],
     stdio: ['ignore', 2, 2, 'ipc']
   })

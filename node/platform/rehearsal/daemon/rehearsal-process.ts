@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { extname, join } from 'node:path'
 import { removeGradually } from '../../../base/files/gradual-removal.ts'
 import { offerToOomKiller } from '../../../base/os/processes.ts'
-import { LOADING } from '../../../base/startup/loading.ts'
+import { LOADING, sharingCompiled } from '../../../base/startup/loading.ts'
 import type { Sample } from '../../../peer/daemon/sampling/samples.ts'
 import { endSurvivors, ProcessRecords } from '../../../peer/processes/orphans.ts'
 import type { FleetAccess } from '../../rehearsal/fleet/fleet-access.ts'
@@ -25,6 +25,7 @@ export class RehearsalProcess {
   static async start(directory: string, { isUrgent = false } = {}): Promise<RehearsalProcess> {
     const child = fork(new URL(`./rehearsal-main${extname(import.meta.filename)}`, import.meta.url), {
       execArgv: [...LOADING, `--max-old-space-size=${MAX_HEAP_MIB}`, '--disable-sigusr1'],
+      env: sharingCompiled(),
       serialization: 'advanced',
       // The output is discarded, because it may contain users' data.
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
