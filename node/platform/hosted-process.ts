@@ -1,8 +1,12 @@
 /** The entry point of a hosted process (SPEC H4). It attaches the platform to the code that serves the daemon's requests. */
+import { extname } from 'node:path'
 import type { ApplicationSetting } from '../peer/process-protocol/host.ts'
 import type { IpcChannel } from '../peer/process-protocol/ipc.ts'
 import { serveDaemon } from '../peer/runtime/daemon-requests.ts'
 import { APPLICATION_STEPS } from './applications/sandbox/application-steps.ts'
+
+/** The daemon names this module by its path, and no other module of the process imports it. */
+const INSPECTION = `./rehearsal/state/inspection${extname(import.meta.filename)}`
 
 /** Lets the modules of an application run the peer's code, which other objects need not load. */
 async function offerRuntime(setting: ApplicationSetting, daemon: IpcChannel, onKilled: () => void): Promise<void> {
@@ -32,6 +36,6 @@ serveDaemon({
       import('./applications/sandbox/application-restore.ts'),
       import('./applications/sandbox/reverted-writes.ts'),
       import('./rehearsal/sandbox/database-relay.ts'),
-      import('./rehearsal/state/inspection.ts')
+      import(INSPECTION)
     ])
 })
