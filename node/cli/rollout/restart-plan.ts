@@ -289,8 +289,10 @@ export class RestartPlan {
     if (open.length === 0) return undefined
     // A single member that is down needs no permit, so the faults of the others are not in its way.
     const isOnItsOwn = this.#isSingle && this.#isDown(open[0]!)
-    const peers = open.map((member) => member.status)
-    const fault = isOnItsOwn ? undefined : this.#watch.findFault(status, peers)
+    const fault = this.#watch.findFault(
+      isOnItsOwn ? { ...status, peers: [open[0]!.status] } : status,
+      open.map((member) => member.status)
+    )
     if (fault !== undefined) return endAt(fault)
     const unstable = open.find((member) => member.recoveries >= MAX_RECOVERIES && this.#isDown(member))?.status
     if (unstable === undefined) return undefined

@@ -6,6 +6,7 @@
  * the correction. Neither does a fault during a member's turn, which may have caused that fault or may cure it.
  */
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
+import { runsServer } from '../../peer/status/remedies/repairs.ts'
 import { isGone, isSwitching } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { findOutage, type Obstacle } from '../../peer/status/rollout/peer-obstacles.ts'
@@ -45,6 +46,10 @@ export class RestartWatch {
     if (watched.some(({ peer }) => isAtWork(peer))) this.#seen.clear()
     const faults = watched.flatMap(({ peer, object }) => {
       const { crashes = 0, serving } = peer.objects[object]!
+      const isOwn = object === this.#object
+      const awaitsOrder = isOwn && !serving && open.some((one) => one.peer === peer.peer)
+      // Such an order needs no permit, so its result decides. Until then, old crashes may still arrive by gossip.
+      if (awaitsOrder && !runsServer(status, peer, object)) return []
       const key = `${peer.peer} ${object}`
       const fault = findOutage(status, peer, object)
       const before = this.#seen.get(key)
@@ -54,12 +59,9 @@ export class RestartWatch {
       }
       this.#seen.set(key, seen)
       if (fault === undefined) return []
-      const isOwn = object === this.#object
-      // A member that is down reports the result of its own order. Until then, old crashes may still arrive by gossip.
-      if (isOwn && !serving && open.some((one) => one.peer === peer.peer)) return []
       // A record shows no crashes until there are two, and the first of them may be old.
       if (isOwn && crashes >= Math.max(1, seen.crashes) + NEW_CRASHES) return [fault]
-      return !serving && now - seen.faultSince! >= DOWN_MS ? [fault] : []
+      return !awaitsOrder && !serving && now - seen.faultSince! >= DOWN_MS ? [fault] : []
     })
     return faults[0]
   }

@@ -324,10 +324,22 @@ describe('the plan of a restart (SPEC X22)', () => {
       // Gossip brings the crashes from before the correction late.
       record.crashes = 5
       assert.equal(group.step(plan).end, undefined)
+      record.serving = true
+      assert.equal(group.step(plan).end, undefined)
       group.respond(order!, 'done')
       group.step(plan)
       assert.deepEqual(plan.done, ['peer-b'])
     })
+
+  it('X22: a server that keeps crashing ends the procedure although it is down, because it may get no permit', () => {
+    const group = new Group()
+    group.servers = [{ object: 'Db' }]
+    const record = Object.assign(group.peers[1]!.objects['Db']!, { serving: false, crashes: 2, reason: 'exited' })
+    const plan = new RestartPlan(group.status, WISH)
+    group.step(plan)
+    record.crashes = 4
+    assert.partialDeepStrictEqual(group.step(plan).end, { outcome: 'waits for you', peer: 'peer-b' })
+  })
 
   it('X22: a member that always recovers before its turn gets a limited number of orders', () => {
     const group = new Group()
