@@ -19,6 +19,8 @@ import { type HostResult, notUpdated, type SecretsOptions, type SecretsPlan } fr
 const POLL_MS = 500
 /** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
 const RELOAD_MS = 30_000
+/** How long the status is asked for again if no peer responds. */
+const SILENCE_MS = 30_000
 
 export interface RestartEnding extends HostResult {
   /** The run of the order, if one was sent and has not succeeded. */
@@ -124,11 +126,20 @@ export class SecretsRestarts {
   ): Promise<Status | string> {
     let found: Status | string = ''
     const obstacle = await this.#steps.waitUntilClear(boundMs, async () => {
-      const status = await this.#steps.statusAt(this.#steps.options.peer ?? [])
-      found = status instanceof Refusal ? 'no peer responds' : status
-      const peer = status instanceof Refusal ? undefined : status.peers.find((one) => one.peer === id && !one.missed)
+      found = await this.#readStatus()
+      const peer = typeof found === 'string' ? undefined : found.peers.find((one) => one.peer === id && !one.missed)
       return peer && findObstacle(peer)
     })
     return obstacle ?? found
+  }
+
+  /** A single lost response must not keep a host from restarting with the file that it has got. */
+  async #readStatus(): Promise<Status | string> {
+    let found: Status | Refusal | undefined
+    const silence = await this.#steps.waitUntilClear(SILENCE_MS, async () => {
+      found = await this.#steps.statusAt(this.#steps.options.peer ?? [])
+      return found instanceof Refusal ? 'no peer responds' : undefined
+    })
+    return silence ?? (found as Status)
   }
 }

@@ -100,11 +100,20 @@ export class HostWatch {
   /** A restart may also fail for the lack of a permit, which says nothing about the file. */
   async judgeFailedRestart(before: Reading, { run, isLate, reason }: RestartEnding): Promise<Verdict | undefined> {
     if (run === undefined || isLate === true) return undefined
-    const now = await this.#init.read()
+    const now = await this.#awaitReading()
     if (now === undefined || before.faults.has(PROCESS)) return undefined
     const hasFailed = now.peer.restarts?.some((one) => one.run === run && one.outcome === 'failed')
     const fault = findNewFault(before, now) ?? (hasFailed === true ? reason : undefined)
     return fault === undefined ? undefined : { kind: 'worse', reason: fault }
+  }
+
+  /** A single lost response must not leave the host with a faulty file. */
+  async #awaitReading(): Promise<Reading | undefined> {
+    const { now, pause, read } = this.#init
+    for (const end = now() + LONGEST_MS; ; await pause('waiting for its peer')) {
+      const reading = await read()
+      if (reading !== undefined || now() >= end) return reading
+    }
   }
 
   /** Watches a service that has just restarted. @param baseline undefined if it was not observed before, which excuses no failure */

@@ -151,6 +151,19 @@ describe('the watch of a host with new secrets', () => {
     assert.deepEqual([kind, isProven], ['worse', false])
   })
 
+  it('C68: a failed restart is judged although a response is lost, but not if the peer stays silent', async () => {
+    const peer = { ...describePeer('a'), ...recordWith({}), restarts: [{ run: 1, outcome: 'failed' }] }
+    const reading = readService({ peers: [peer], served: [] } as unknown as Status, 'a', 'Shop')!
+    const judgeAfter = (silentSeconds: number) => {
+      let seconds = 0
+      const read = async () => (seconds < silentSeconds ? undefined : reading)
+      const clock = { pause: async () => void seconds++, now: () => 1000 * seconds }
+      const watch = new HostWatch({ object: 'Shop', schedule: defaultSchedule(), read, ...clock })
+      return watch.judgeFailedRestart(reading, { outcome: 'failed', run: 1, reason: 'it exited' })
+    }
+    assert.deepEqual([await judgeAfter(3), await judgeAfter(600)], [{ kind: 'worse', reason: 'it exited' }, undefined])
+  })
+
   it('C68: a service without clients or workers is not waited for', async () => {
     assert.partialDeepStrictEqual(await judge({ past: {}, after: {} }), { kind: 'untested', seconds: 0 })
   })
