@@ -8,7 +8,7 @@ it('C68: a lost response does not keep a host from its restart', async () => {
   const status = { peers: [{ ...describePeer('a'), peer: 'a', faults: [] }] }
   const lost = new Refusal('Unreachable', 'the connection has timed out')
   const responses = [lost, status, lost, status]
-  const steps = Object.assign(new Steps({} as any, { for: 60_000 }), {
+  const steps = Object.assign(new Steps({} as any, { for: 60_000 } as any), {
     statusAt: async () => responses.shift(),
     report: () => undefined
   })
