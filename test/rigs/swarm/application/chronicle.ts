@@ -64,6 +64,8 @@ export interface ShippedRelease extends ReleasePlan {
   readonly rehearsals: ObservedRehearsal[]
   /** The ids of what the last rehearsal of each host has found, in its files or in the database. */
   readonly findings: Map<number, readonly string[]>
+  /** When each host last had new findings after its earlier ones had been accepted. Its reports until then stay ended. */
+  readonly acceptedUntilMs: Map<number, number>
   /** Whether a host has begun to compare its migrated data. */
   wasCompared?: true
   /** The ids that the operator has accepted. */

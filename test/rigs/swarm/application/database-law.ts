@@ -77,7 +77,10 @@ export function watchRehearsals(
   if (ended?.isCancelled) return
   if (ended !== undefined) ended.endedMs = now
   const ids = event.lists!.findings.map(({ id }) => id)
-  if (ids.length > 0) chronicle.get(event.result.version)!.findings.set(index, ids)
+  if (ids.length === 0) return
+  const release = chronicle.get(event.result.version)!
+  if (chronicle.areFindingsAccepted(release, index)) release.acceptedUntilMs.set(index, now)
+  release.findings.set(index, ids)
 }
 
 /** It is called before the chronicle records the run. */

@@ -60,6 +60,7 @@ export function listHalts({ chronicle, told }: Observations, { index }: Machine,
     if ((recoveries.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (chronicle.listOrders('retry', release).length > retries) return false
     if (chronicle.areFindingsAccepted(release, reporter)) return false
+    if (kind === 'installation' && (release.acceptedUntilMs.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (!release.wasCleared) return true
     // A cleared release that can work is only guarded, and a guard looks at the hosts that run it.
     const hasLeftSince = (release.leftAtMs.get(reporter) ?? -1) >= confirmedAtMs

@@ -268,6 +268,7 @@ export class Releases {
       tests: [],
       rehearsals: [],
       findings: new Map(),
+      acceptedUntilMs: new Map(),
       accepted: new Set(),
       isGuarded,
       servedMs: 0,
