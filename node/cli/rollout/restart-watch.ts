@@ -48,7 +48,7 @@ export class RestartWatch {
       const { crashes = 0, serving } = peer.objects[object]!
       const isOwn = object === this.#object
       const awaitsOrder = isOwn && !serving && open.some((one) => one.peer === peer.peer)
-      // Such an order needs no permit, so its result decides. Until then, old crashes may still arrive by gossip.
+      // Only a server may need a permit while it is down. For other objects the order decides, because gossip may bring old crashes.
       if (awaitsOrder && !runsServer(status, peer, object)) return []
       const key = `${peer.peer} ${object}`
       const fault = findOutage(status, peer, object)

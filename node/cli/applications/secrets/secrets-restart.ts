@@ -19,7 +19,7 @@ import { type HostResult, notUpdated, type SecretsOptions, type SecretsPlan } fr
 const POLL_MS = 500
 /** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
 const RELOAD_MS = 30_000
-/** How long the status is asked for again if no peer responds. */
+/** How long the command keeps asking for the status while no peer responds. */
 const SILENCE_MS = 30_000
 
 export interface RestartEnding extends HostResult {
