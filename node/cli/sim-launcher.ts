@@ -5,13 +5,12 @@
 
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { getCompileCacheDir } from 'node:module'
 import { constants, totalmem } from 'node:os'
-import { dirname, extname } from 'node:path'
+import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { getHeapStatistics } from 'node:v8'
 import { Refusal } from '../../src/errors.ts'
-import { LOADING } from '../base/startup/loading.ts'
+import { LOADING, sharingCompiled } from '../base/startup/loading.ts'
 import { defineCommand } from './command.ts'
 import { Exit } from './command-output.ts'
 
@@ -57,11 +56,9 @@ async function runSimulator(args: readonly string[]): Promise<number> {
   // A checkout has `.ts` files and a published package has `.js` files, so this file's own extension is used.
   const main = fileURLToPath(new URL(`../../sim/cli/main${extname(import.meta.url)}`, import.meta.url))
   if (!existsSync(main)) throw new Refusal('Usage', `${main} is missing`, { fix: 'install this package again' })
-  // Node appends a subdirectory for its version to the directory that it is given.
-  const compileCache = getCompileCacheDir()
   const child = spawn(process.execPath, [...LOADING, ...HEAP_OPTIONS, ...largestHeap(), main, ...args], {
     stdio: 'inherit',
-    env: { NODE_COMPILE_CACHE: compileCache && dirname(compileCache), ...process.env }
+    env: sharingCompiled()
   })
   // A terminal sends signals to both processes, but other programs signal only this process, so signals are forwarded.
   const forward = (signal: NodeJS.Signals) => child.kill(signal)

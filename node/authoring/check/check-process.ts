@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcess, fork } from 'node:child_process'
-import { flushCompileCache, getCompileCacheDir } from 'node:module'
+import { flushCompileCache } from 'node:module'
 import { dirname, join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { errorCode } from '../../../src/error-codes.ts'
@@ -24,7 +24,7 @@ import { StandIn } from '../../../src/spec/stages/stand-in.ts'
 import { suggest, suggestInterceptors } from '../../../src/spec/suggest.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
 import { withTemporaryDirectory } from '../../base/files/temporary-directories.ts'
-import { LOADING } from '../../base/startup/loading.ts'
+import { LOADING, sharingCompiled } from '../../base/startup/loading.ts'
 import { importDefault } from '../../peer/runtime/object-runtime.ts'
 import type { ClassPlan } from './check-input.ts'
 import { awaitOutcome, type Progress, type ProgressMessage, SHORT_CHECK_FLAGS } from './child-process.ts'
@@ -104,11 +104,10 @@ async function runChild(work: Work, progress: Progress): Promise<ClassReport[] |
 }
 
 function startChild(): ChildProcess {
-  const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
-  return fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [SHARED_CACHE_FLAG])], {
+  const flags = process.env[COMPILE_CACHE] === undefined ? [SHARED_CACHE_FLAG] : []
+  return fork(import.meta.filename, ['--check', ...flags], {
     execArgv: [...LOADING],
-    // Node appends a version-specific subdirectory to the cache path, so pass the directory above that one.
-    env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
+    env: sharingCompiled(),
     stdio: ['ignore', 2, 2, 'ipc'],
     // Arguments may be bigints, dates or infinities, which JSON cannot represent.
     serialization: 'advanced'
