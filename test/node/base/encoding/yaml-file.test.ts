@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse } from 'yaml'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import { readYamlBytes } from '../../../../node/base/encoding/yaml-file.ts'
 import { readFile } from '../../../../node/peer/config/configuration-file.ts'
 import { readConfiguration } from '../../../../node/peer/config/configuration-loader.ts'
 import { whole } from '../../../../sim/cli/command-line.ts'
@@ -63,6 +64,16 @@ describe('the YAML files that users write', function () {
     const path = write('a: 1\n')
     truncateSync(path, 2 ** 32)
     await assertRefused(path, /larger than 4 MiB/)
+  })
+
+  it('a file is read whole, whatever its length', () => {
+    for (const length of [0, 2 ** 16 - 1, 2 ** 16, 2 ** 16 + 1, 2 ** 22]) {
+      const text = lines(length / 4 + 1, (at) => at.toString(36).padStart(3)).slice(0, length)
+      assert.ok(
+        readYamlBytes(write(text), (cause) => assert.fail(String(cause))).toString() === text,
+        `${length} bytes`
+      )
+    }
   })
 
   it('a no-break space in an invalid value is named', async () => {
