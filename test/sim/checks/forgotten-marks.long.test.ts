@@ -4,9 +4,19 @@ import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
-const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
-/** Few scenarios depend on one of these notifications alone, and none of the first seeds does. */
-const RARE_SEEDS: Record<string, number[]> = { isolation: [13], view: [14] }
+/** For each kind of notification, the seed of a short scenario that depends on it alone. */
+const KNOWN_SEEDS = {
+  signed: 12,
+  conditions: 36,
+  objectEvent: 12,
+  isolation: 10,
+  view: 34,
+  judgedPeers: 12,
+  nextRound: 12,
+  transfer: 12
+}
+/** These seeds are tried if a change of the random draws has replaced such a scenario. */
+const FURTHER_SEEDS = Array.from({ length: 14 }, (_, index) => index + 1)
 
 /** A run may violate another rule first, in which case it is not searched for missed notifications. */
 const finds = (seed: number): boolean =>
@@ -22,13 +32,12 @@ describe('planted missed notifications (SPEC M76)', function () {
   /** The seeds with which the unmodified core has passed. Most kinds are found with the same few seeds. */
   const innocent = new Set<number>()
 
-  const KINDS = ['signed', 'conditions', 'objectEvent', 'isolation', 'view', 'judgedPeers', 'nextRound', 'transfer']
-  for (const forgotten of KINDS)
+  for (const [forgotten, known] of Object.entries(KNOWN_SEEDS))
     it(`finds that "${forgotten}" is not reported, with a seed that finds nothing in the unmodified core`, () => {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }
-      const seed = (RARE_SEEDS[forgotten] ?? SEEDS).find(finds)
+      const seed = [known, ...FURTHER_SEEDS].find(finds)
       PeerContext.prototype.report = report
       assert.ok(seed !== undefined)
       assert.ok(innocent.has(seed) || !finds(seed), `seed ${seed}`)
