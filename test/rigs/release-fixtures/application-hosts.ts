@@ -67,23 +67,19 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     return this.run(...args, '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
   }
 
-  /** Returns the status as one host sees it. */
-  status(name: Host): Promise<any> {
-    return this.runAt(name, 'status')
+  /** Returns the status as one host sees it. The command runs in this process, because starting one takes a second of CPU time. */
+  async status(name: Host): Promise<any> {
+    const args = ['status', '--json', '--root', 'root.json', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!]
+    const { code, out, error } = await inProcess(this.place.directory, args, 'upstart')
+    assert.equal(code, 0, error + out)
+    return JSON.parse(out)
   }
 
-  /**
-   * Waits until the status of a host meets a condition. The command runs in this process, because starting one for each poll
-   * would take a whole core.
-   * @returns that status
-   */
+  /** Waits until the status of a host meets a condition. @returns that status */
   async untilStatus(name: Host, what: string, holds: (status: any) => boolean): Promise<any> {
-    const args = ['status', '--json', '--root', 'root.json', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!]
     let status: unknown
     await until(what, async () => {
-      const { code, out, error } = await inProcess(this.place.directory, args, 'upstart')
-      assert.equal(code, 0, error + out)
-      status = JSON.parse(out)
+      status = await this.status(name)
       return holds(status)
     })
     return status
