@@ -53,13 +53,21 @@ export const releasesBefore = (first: ReleaseName): string[] => releases.slice(0
 /** Unpacks the package of the previous release into the subdirectory `package` of a directory. */
 export const unpackPrevious = (directory: string): void => unpackPackage(join(RELEASES, PREVIOUS), directory)
 
+function createOwnDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'release-'))
+  process.once('exit', () => removeDirectory(directory))
+  return directory
+}
+
+let sharedDirectory = process.env['UPSTART_TEST_PACKED']
+
 /**
  * Returns the package of the previous release, which must not be changed. All tests of a run share it, because Node finds compiled
  * code by the path of its source.
- * @param own the directory to use outside of the test runner
  */
-function sharePrevious(own: string): string {
-  const shared = join(process.env['UPSTART_TEST_PACKED'] ?? own, PREVIOUS)
+function sharePrevious(): string {
+  sharedDirectory ??= createOwnDirectory()
+  const shared = join(sharedDirectory, PREVIOUS)
   if (existsSync(shared)) return shared
   const fresh = mkdtempSync(`${shared}-`)
   unpackPrevious(fresh)
@@ -68,6 +76,9 @@ function sharePrevious(own: string): string {
   removeDirectory(fresh)
   return shared
 }
+
+/** Returns the path of the program `upstart-peer` of the previous release. */
+export const previousDaemon = (): string => join(sharePrevious(), 'node/bin/upstart-peer.js')
 
 /** The last commit that has the packages of the releases before the previous one. */
 const WITH_OLDER_PACKAGES = 'a02fc1c5'
@@ -102,29 +113,32 @@ export function packedBy(name: string, path: string, directory: string): string 
 
 /** Runs the current release, and the previous one, on the data that an earlier release stored. */
 export class FrozenRelease {
-  /** The schedules that the program `schedules.ts` defined under that release. */
-  readonly schedules: unknown
   /** The programs of the previous release, whichever release has stored the data. */
   readonly old: Place
   readonly present: Place
   /** Credentials of an operator. */
   readonly credentials: Credentials
   readonly #unpacked: string
-  readonly #answers: [args: string[], answer: unknown][]
 
-  /** @param environment of the programs: the fleet, and the credentials */
-  constructor(name: string, environment: Record<string, string>) {
-    const fixtures = join(RELEASES, name)
+  /**
+   * @param patterns match the stored files and directories that the test needs. All of them together have more than 200 MB.
+   * @param environment of the programs: the fleet, and the credentials
+   */
+  constructor(name: string, patterns: readonly string[], environment: Record<string, string> = {}) {
     // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
     const directory = join(this.#unpacked, 'stored')
     mkdirSync(directory)
-    unpackStored(fixtures, directory)
-    this.old = { release: sharePrevious(this.#unpacked), directory, environment }
+    const members = patterns.map((one) => `./${one}`)
+    if (members.length > 0) unpackStored(join(RELEASES, name), directory, ['--wildcards', ...members])
+    this.old = { release: sharePrevious(), directory, environment }
     this.present = { ...this.old, release: ROOT }
     this.credentials = { ticket: this.file('me.ticket'), key: this.file('me') }
-    this.schedules = JSON.parse(readFileSync(this.file('schedules.json'), 'utf8'))
-    this.#answers = JSON.parse(readFileSync(this.file('answers.json'), 'utf8'))
+  }
+
+  /** The schedules that the program `schedules.ts` defined under that release. */
+  get schedules(): unknown {
+    return JSON.parse(readFileSync(this.file('schedules.json'), 'utf8'))
   }
 
   /** Returns a copy of the previous release that finds the packages of this checkout, which its bundler and its agents need. */
@@ -141,7 +155,8 @@ export class FrozenRelease {
 
   /** Returns the release's recorded output for the first `upstart` command that begins with these words. */
   answer(...words: string[]): any {
-    return this.#answers.find(([args]) => words.every((word, at) => args[at] === word))?.[1]
+    const answers: [args: string[], answer: unknown][] = JSON.parse(readFileSync(this.file('answers.json'), 'utf8'))
+    return answers.find(([args]) => words.every((word, at) => args[at] === word))?.[1]
   }
 
   /** Runs the current `upstart`, which must succeed. @returns its JSON output */

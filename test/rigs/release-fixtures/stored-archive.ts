@@ -21,8 +21,11 @@ function compress(tar: Uint8Array, fixture: string, archive: Archive): void {
   writeFileSync(join(fixture, `${archive}.tar.zst`), zstdCompressSync(tar, { params }))
 }
 
+/** One chunk holds a whole archive. Thousands of small chunks would keep the garbage collector busy, and unused pages cost nothing. */
+const CHUNK_BYTES = 2 ** 29
+
 const decompress = (fixture: string, archive: Archive): Buffer =>
-  zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)))
+  zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)), { chunkSize: CHUNK_BYTES })
 
 export function packDirectory(directory: string, fixture: string, archive: 'stored' | 'packed'): void {
   // These options make the archive reproducible.

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LiveFleet } from '../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 
 const FILES = {
   'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
@@ -24,14 +24,13 @@ describe('archives on peers of the previous release (real processes)', function 
   this.timeout(120_000)
   it('such a peer unpacks and runs a service, which keeps its data', async () => {
     const fleet = await LiveFleet.create()
-    const release = new FrozenRelease(PREVIOUS, {})
     try {
       for (const [path, text] of Object.entries(FILES)) {
         const file = join(fleet.directory, 'v1', path)
         await mkdir(dirname(file), { recursive: true })
         await writeFile(file, text)
       }
-      const program = join(release.old.release, 'node/bin/upstart-peer.js')
+      const program = previousDaemon()
       const peer = await fleet.spawn('p0', 'g0', [], { program, environment: { NODE_OPTIONS: '' } })
       const client = await fleet.client()
       await client.injectUpgrade(await fleet.pack('v1', join(fleet.directory, 'v1')))
@@ -47,7 +46,6 @@ describe('archives on peers of the previous release (real processes)', function 
       assert.deepEqual([await add(), await add()], [1, 2])
     } finally {
       await fleet.close()
-      release.remove()
     }
   })
 })

@@ -1,18 +1,14 @@
-import { join } from 'node:path'
 import { immediateSchedule } from '../../../../sim/scenario.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 import { ballast, CLASS, type MadeUpgrade, makeUpgrade } from '../../../harness/sized-upgrades.ts'
 
 describe('bundles of many pieces between releases (SPEC O7, J3; real processes)', function () {
   this.timeout(300_000)
   const fleet = LiveFleet.ofEachTest()
-  let earlier: FrozenRelease
-  afterEach(() => earlier.remove())
 
   it('a peer of the previous release sends a bundle to this release, and receives one from it', async () => {
-    earlier = new FrozenRelease(PREVIOUS, {})
-    const old = await fleet.spawn('old', 'g0', [], { program: join(earlier.old.release, 'node/bin/upstart-peer.js') })
+    const old = await fleet.spawn('old', 'g0', [], { program: previousDaemon() })
     const own = await fleet.embed('own', 'g1', { bootstrap: old.addresses })
     const clients = [await fleet.client(old.addresses), await fleet.client(own.addresses())]
     const made: MadeUpgrade[] = []

@@ -1,8 +1,7 @@
 /** A halt for a broken route, and its waiver, between real peers of this release and of the previous release (SPEC S65). */
 
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
-import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
 import { Traffic } from '../../platform/rehearsal/daemon/site.ts'
 
@@ -25,16 +24,13 @@ schedule: { canary: { where: { till: ${canary.name} }, soak: ${SOAK_MS}ms } }\n`
 describe('a broken route in a fleet with the previous release', function () {
   this.timeout(900_000)
   let fleet: TillFleet
-  let earlier: FrozenRelease
   beforeEach(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease(PREVIOUS, {})
     const labels = ['till-1', 'till-2'].map((name) => ['--label', `till=${name}`])
-    await fleet.start(labels, {}, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
+    await fleet.start(labels, {}, [previousDaemon()])
   })
   afterEach(async () => {
     await fleet.close()
-    earlier.remove()
   })
 
   for (const [at, release] of ['the previous release', 'this release'].entries())

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { generateKeyFiles, readSeed } from '../../../../node/peer/keys/operator-keys.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../../harness/host-network.ts'
 
 const HUB = '198.51.100.1'
@@ -58,16 +58,13 @@ describe('two members behind routers, a public one, and one of the previous rele
   this.timeout(180_000)
   let network: HostNetwork | undefined
   let fleet: LiveFleet
-  let release: FrozenRelease
   before(async function () {
     network = await HostNetwork.create()
     if (network === undefined) this.skip() // lacks: the right to make network namespaces
     fleet = await LiveFleet.create(0, true)
-    release = new FrozenRelease(PREVIOUS, {})
   })
   after(async () => {
     await fleet?.close()
-    release?.remove()
     await network?.close()
   })
 
@@ -106,7 +103,7 @@ describe('two members behind routers, a public one, and one of the previous rele
       const flags = ['--ticket', await fleet.admit(`p${index}`), '--gateway', 'KV@1=127.0.0.1:8080']
       const address = [HUB, EARLIER][index]
       if (address !== undefined) flags.push('--listen', `/ip4/${address}/tcp/4001`)
-      const program = index === 1 ? { program: join(release.old.release, 'node/bin/upstart-peer.js') } : {}
+      const program = index === 1 ? { program: previousDaemon() } : {}
       return await fleet.spawn(`p${index}`, 'g', bootstrap, { inside: hosts[index]!.inside, flags, ...program })
     }
     const members = [await start(0)]

@@ -170,7 +170,7 @@ for (const name of releases) {
     let permits: string[]
 
     before(async () => {
-      release = new FrozenRelease(name, environment)
+      release = new FrozenRelease(name, ['*'], environment)
       // Peers of the previous release are always processes. Peers of this release are processes only in the newest fleet.
       fleet = new StoredPeers(release, name !== releases.at(-1))
       hooks = exportSources()
@@ -348,7 +348,7 @@ for (const name of later) {
     let peer: RunningPeer | undefined
 
     before(() => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['sets*', 'alice*'])
     })
     after(async () => {
       await peer?.close()

@@ -163,7 +163,7 @@ describe('upstart remove of a server under its own unit (a real peer)', function
   it('L30: the unit keeps running, and neither a restart of the peer nor a discard touches it', async function () {
     if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
     await using stack = new AsyncDisposableStack()
-    const release = stack.adopt(new FrozenRelease('0.4.0-538c682e', {}), (one) => one.remove())
+    const release = stack.adopt(new FrozenRelease('0.4.0-538c682e', ['unit']), (one) => one.remove())
     const host = stack.adopt(new FakeHost(), (one) => one.remove())
     const directory = release.file('unit')
     cpSync(join(directory, 'host'), host.root, { recursive: true })

@@ -18,7 +18,7 @@ for (const name of releasesSince('0.5.0-ed1b6303')) {
   let desk: Desk
 
   async function open(): Promise<void> {
-    release = new FrozenRelease(name, {})
+    release = new FrozenRelease(name, ['desk'])
     desk = new Desk({ ...release.present, directory: release.file('desk') }, PROGRAMS)
     await desk.start('a')
     await desk.start('b', release.old.release)

@@ -25,7 +25,7 @@ for (const name of releasesSince('0.9.0-1ddd5fb0'))
     let stored: any
 
     before(async () => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['bakery'])
       stored = JSON.parse(readFileSync(release.file('bakery/answers.json'), 'utf8')).status
       bakery = new Bakery({ ...release.present, directory: release.file('bakery') }, join(PROGRAMS, 'bakery'))
       await bakery.start('a')

@@ -25,7 +25,7 @@ for (const name of releasesSince('0.10.0-6dd32237'))
     const findHost = (host: FerryHost): any => stored.status.peers.find(({ name }: any) => name === host)
 
     before(() => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['ferry'])
       stored = JSON.parse(readFileSync(release.file('ferry/answers.json'), 'utf8'))
       ferry = new Ferry({ ...release.present, directory: release.file('ferry') }, join(PROGRAMS, 'ferry'))
     })

@@ -26,7 +26,7 @@ for (const name of releasesSince('0.1.0-a511d902')) {
     let client: Client
 
     before(async () => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['shop*', 'alice*'])
       const hooks = exportSources()
       shop = await import(join(PROGRAMS, 'shop/client.ts')).finally(() => hooks.deregister())
     })

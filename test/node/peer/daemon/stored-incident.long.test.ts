@@ -24,7 +24,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
     const read = (...path: string[]): any => JSON.parse(readFileSync(file(...path), 'utf8'))
 
     beforeEach(() => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['journal'])
       fleet = LiveFleet.in(file())
     })
     afterEach(async () => {

@@ -34,7 +34,7 @@ for (const name of releasesSince('0.7.0-f8973a7f'))
 
     before(async function () {
       if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['kiosk'])
       stored = JSON.parse(read('answers.json'))
       kiosk = new Kiosk({ ...release.present, directory: file('.') }, join(PROGRAMS, 'kiosk'))
       // A start with the mount would record it again.

@@ -22,7 +22,7 @@ for (const name of releasesSince('0.4.0-538c682e'))
     const findLoss = async () => (await client.status()).fleetProblems!.find(({ kind }) => kind === 'deleted')
 
     before(async () => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['loss'])
       fleet = LiveFleet.in(file('.'))
       port = await startLossPeer(fleet.processes, { ...release.present, directory: file('.') })
       client = await fleet.client(fleet.daemons[0]!.addresses)

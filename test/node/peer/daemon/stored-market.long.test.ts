@@ -23,7 +23,7 @@ for (const name of releasesSince('0.8.0-4f8e6b3e'))
     let stored: any
 
     before(async () => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['market'])
       stored = JSON.parse(readFileSync(release.file('market/answers.json'), 'utf8')).status
       market = new Market({ ...release.present, directory: release.file('market') }, join(PROGRAMS, 'market'))
       await market.start('a')

@@ -54,7 +54,7 @@ for (const name of releasesSince('0.6.0-5b01b704'))
     }
 
     before(async () => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['studio'])
       stored = JSON.parse(readAll('answers.json')[0]!).status
       storedStarts = readAll('a/objects/Gallery/*/files/object/store/jobs')[0]!
       studio = new Studio({ ...release.present, directory: release.file('studio') }, join(PROGRAMS, 'studio'))

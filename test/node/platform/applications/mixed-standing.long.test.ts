@@ -1,9 +1,8 @@
 /** The peers of this release and of the previous one agree on the standing of versions (SPEC L52, U34, U40). */
 
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { until } from '../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
 
 const BOUND_MS = 300_000
@@ -12,16 +11,13 @@ let fleet: TillFleet
 
 /** Runs a fleet for the enclosing suite. The first of its two hosts runs the previous release. */
 function useMixedFleet(): void {
-  let earlier: FrozenRelease
   before(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease(PREVIOUS, {})
     const labels = ['till-1', 'till-2'].map((name) => ['--label', `till=${name}`])
-    await fleet.start(labels, { UPSTART_TEST_SPEED: '5' }, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
+    await fleet.start(labels, { UPSTART_TEST_SPEED: '5' }, [previousDaemon()])
   })
   after(async () => {
     await fleet.close()
-    earlier.remove()
   })
 }
 

@@ -16,7 +16,7 @@ for (const name of releasesSince('0.4.0-538c682e'))
     const file = (path: string): string => join(release.file('cluster'), path)
 
     before(() => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['cluster'])
       fleet = LiveFleet.in(file('.'))
     })
     after(async () => {

@@ -20,7 +20,7 @@ for (const name of releasesSince('0.2.0-b996f7db'))
     const ask = (added?: string) => askLedger(file(LEDGER_DATA), added)
 
     beforeEach(() => {
-      release = new FrozenRelease(name, {})
+      release = new FrozenRelease(name, ['ledger'])
       daemons = new Daemons(file('.'), '.upstart/root.json')
     })
     afterEach(async () => {

@@ -1,9 +1,8 @@
 /** Returns to earlier releases on real peers, one of which runs the previous upstart-peer (SPEC U41, U42, B13). */
 
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { until } from '../../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../../harness/frozen-release.ts'
 import { type Host, ReleaseFleet, SERVICE, serverText } from '../../../../harness/release-fleet.ts'
 import { Repository } from '../../../../harness/repository.ts'
 
@@ -12,11 +11,6 @@ const BOUND_MS = 180_000
 describe('undo --to', function () {
   this.timeout(1_200_000)
   let fleet: ReleaseFleet
-  let frozen: FrozenRelease
-  before(() => {
-    frozen = new FrozenRelease(PREVIOUS, {})
-  })
-  after(() => frozen.remove())
   beforeEach(async () => {
     fleet = await ReleaseFleet.start({ UPSTART_TEST_SPEED: '5' })
   })
@@ -41,7 +35,7 @@ describe('undo --to', function () {
   }
 
   it('U42: runs "migrate" only on older data, on hosts that are current, outdated, offline or new', async () => {
-    const program = join(frozen.old.release, 'node/bin/upstart-peer.js')
+    const program = previousDaemon()
     let outdated = await fleet.startHost('outdated', { program })
     let late = await fleet.startHost('late')
     await release(1, outdated, late)
@@ -79,7 +73,7 @@ describe('undo --to', function () {
   it('U42: returns to a withdrawn release with --force, and migrates the data of a host that has never had it', async () => {
     await fleet.stop(fleet.first)
     fleet.first = await fleet.startHost('first', { keep: '1h' })
-    const program = join(frozen.old.release, 'node/bin/upstart-peer.js')
+    const program = previousDaemon()
     const away = await fleet.startHost('away', { program })
     await release(1, away)
     await fleet.stop(away)

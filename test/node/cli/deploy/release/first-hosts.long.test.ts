@@ -4,9 +4,8 @@
  */
 
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { NO_SANDBOX, until } from '../../../../harness/fleet.ts'
-import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../../harness/frozen-release.ts'
 import { type Till, TillFleet } from '../../../../harness/till-fleet.ts'
 
 const BOUND_MS = 300_000
@@ -25,7 +24,6 @@ describe('the first host of a release on real peers', function () {
   this.timeout(900_000)
   this.bail(true)
   let fleet: TillFleet
-  let earlier: FrozenRelease
   let office: Till
   let hosts: [Till, Till]
   let broken: Till
@@ -33,16 +31,14 @@ describe('the first host of a release on real peers', function () {
 
   before(async () => {
     fleet = new TillFleet()
-    earlier = new FrozenRelease(PREVIOUS, {})
     const flags = ['office', 'till', 'till'].map((role) => [...NO_SANDBOX, '--label', `role=${role}`])
-    await fleet.start(flags, { UPSTART_TEST_SPEED: '5' }, [join(earlier.old.release, 'node/bin/upstart-peer.js')])
+    await fleet.start(flags, { UPSTART_TEST_SPEED: '5' }, [previousDaemon()])
     office = fleet.tills[0]!
     hosts = fleet.tills.slice(1) as [Till, Till]
     ;[broken, sound] = hosts
   })
   after(async () => {
     await fleet.close()
-    earlier.remove()
   })
 
   async function sign(expected: 'succeeds' | 'fails', ...args: string[]): Promise<string> {

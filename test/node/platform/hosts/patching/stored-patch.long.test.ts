@@ -23,7 +23,7 @@ for (const name of releasesSince('0.5.0-ed1b6303'))
       if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
       if (!existsSync('/usr/bin/apt-get')) this.skip() // lacks: apt
       await using stack = new AsyncDisposableStack()
-      const release = stack.adopt(new FrozenRelease(name, {}), (one) => one.remove())
+      const release = stack.adopt(new FrozenRelease(name, ['patch']), (one) => one.remove())
       const host = stack.adopt(new AptHost(), (one) => one.remove())
       const place = { ...release.present, directory: release.file('patch'), environment: { UPSTART_ROOT: 'root.json' } }
       const daemons = stack.adopt(new Daemons(place.directory, 'root.json'), (all) => all.end('SIGTERM'))

@@ -2,13 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { trySandbox } from '../../../../../node/peer/processes/sandbox.ts'
 import { listHalting, listOpenFindings } from '../../../../../node/peer/status/report/rehearsal-status.ts'
 import { unlessCode } from '../../../../../src/error-codes.ts'
 import { until } from '../../../../harness/fleet.ts'
 import { freePort } from '../../../../harness/free-port.ts'
-import { FrozenRelease, PREVIOUS } from '../../../../harness/frozen-release.ts'
+import { previousDaemon } from '../../../../harness/frozen-release.ts'
 import { ask, BOUND_MS, Site } from './site.ts'
 
 const readProcess = (path: string): string =>
@@ -17,12 +16,10 @@ const readProcess = (path: string): string =>
 describe('upstart accept --only, with a migration that truncates amounts', function () {
   this.timeout(600_000)
   let site: Site
-  let release: FrozenRelease
 
   before(async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     Object.assign(process.env, { UPSTART_SETTLE: '2s' })
-    release = new FrozenRelease(PREVIOUS, {})
     site = await Site.create()
     await site.copyJournal()
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'floor(cents) * 100')
@@ -31,7 +28,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     const ports = [await freePort(), await freePort()]
     const proxy = (at: number) => ['--proxy', `Journal@1=127.0.0.1:${ports[at]}`]
     await site.start('a', proxy(0))
-    await site.start('old', proxy(1), join(release.old.release, 'node/bin/upstart-peer.js'))
+    await site.start('old', proxy(1), previousDaemon())
     await site.until('the peers know each other', ({ peers }) => peers.some(({ name }) => name === 'old'))
     await site.upstart('deploy journal/v1')
     for (const port of ports) {
@@ -43,7 +40,6 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
   after(async () => {
     delete process.env['UPSTART_SETTLE']
     await site?.close()
-    release?.remove()
   })
 
   const untilOpen = (ranks: string) =>
@@ -114,7 +110,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     const client = await site.fleet.client(late.addresses)
     await until('it has both acceptances', async () => (await client.history()).acceptances?.length === 2, BOUND_MS)
     await site.fleet.processes.stop(late, 'SIGTERM')
-    const downgraded = await site.start('late', [], join(release.old.release, 'node/bin/upstart-peer.js'))
+    const downgraded = await site.start('late', [], previousDaemon())
     const { peer, alarms } = await (await site.fleet.client(downgraded.addresses)).status()
     assert.deepEqual([peer, alarms], [late.peer, []])
   })

@@ -14,7 +14,7 @@ describe('a host that mixes this release with the previous one', function () {
   let release: FrozenRelease
   let previous: string
   before(() => {
-    release = new FrozenRelease(PREVIOUS, {})
+    release = new FrozenRelease(PREVIOUS, [])
     previous = release.installPrevious()
   })
   after(() => release.remove())

@@ -17,7 +17,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
     it('X34: the unit keeps running, is rolled back, and takes a recipe written for the release', async function () {
       if (spawnSync(UNSHARE[0], [...UNSHARE.slice(1), 'true']).status !== 0) this.skip() // lacks: user namespaces
       await using stack = new AsyncDisposableStack()
-      const release = stack.adopt(new FrozenRelease(name, {}), (one) => one.remove())
+      const release = stack.adopt(new FrozenRelease(name, ['unit']), (one) => one.remove())
       const host = stack.adopt(new FakeHost(), (one) => one.remove())
       const directory = release.file('unit')
       cpSync(join(directory, 'host'), host.root, { recursive: true })
