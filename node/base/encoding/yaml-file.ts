@@ -29,17 +29,17 @@ export interface YamlFormat {
   isText(key: string): boolean
 }
 
-/** Nearly every file is smaller than this. A buffer for the largest file would bring on a full garbage collection in each command. */
-const FIRST_BYTES = 64 * 1024
+/** Nearly every file is smaller than this. A buffer for the largest file would trigger a full garbage collection in each command. */
+const INITIAL_BUFFER_BYTES = 64 * 1024
 
 /** Reads no more of a file than `parseYamlFile` needs in order to refuse its size. The file may be a pipe. */
 export function readYamlBytes(path: string, refuse: (cause: unknown) => never): Buffer {
-  let bytes = Buffer.allocUnsafe(FIRST_BYTES)
+  let bytes = Buffer.allocUnsafe(INITIAL_BUFFER_BYTES)
   let file: number | undefined
   try {
     file = openSync(path, 'r')
     for (let length = 0; ;) {
-      if (length === FIRST_BYTES) bytes = Buffer.concat([bytes], MAX_YAML_BYTES + 1)
+      if (length === INITIAL_BUFFER_BYTES) bytes = Buffer.concat([bytes], MAX_YAML_BYTES + 1)
       const count = readSync(file, bytes, length, bytes.length - length, null)
       if (count === 0) return bytes.subarray(0, length)
       length += count

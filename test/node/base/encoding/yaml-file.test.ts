@@ -66,7 +66,7 @@ describe('the YAML files that users write', function () {
     await assertRefused(path, /larger than 4 MiB/)
   })
 
-  it('a file is read whole, whatever its length', () => {
+  it('a file of up to 4 MiB is read whole', () => {
     for (const length of [0, 2 ** 16 - 1, 2 ** 16, 2 ** 16 + 1, 2 ** 22]) {
       const text = lines(length / 4 + 1, (at) => at.toString(36).padStart(3)).slice(0, length)
       assert.ok(
