@@ -121,7 +121,7 @@ export class FrozenRelease {
   readonly #unpacked: string
 
   /**
-   * @param patterns match the stored files and directories that the test needs. All of them together have more than 200 MB.
+   * @param patterns the wildcards of `tar` for the stored files that the test needs. A whole archive has up to 270 MB.
    * @param environment of the programs: the fleet, and the credentials
    */
   constructor(name: string, patterns: readonly string[], environment: Record<string, string> = {}) {

@@ -22,7 +22,7 @@ export class ApplicationHosts<Host extends string, Service extends string> {
   readonly #hosts = new Map<Host, { daemon: Daemon; ports: Map<Service, number> }>()
 
   /**
-   * @param place the fleet's directory, and the release whose commands are used
+   * @param place the fleet's directory, and the release whose commands `run` uses
    * @param programs the directory with the commits of the services
    */
   constructor(place: Place, programs: string, services: readonly Service[]) {
@@ -67,7 +67,7 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     return this.run(...args, '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
   }
 
-  /** Returns the status as one host sees it. The command runs in this process, because starting one takes a second of CPU time. */
+  /** Returns the status as one host sees it. The checkout's command runs in this process, because starting a process is slow. */
   async status(name: Host): Promise<any> {
     const args = ['status', '--json', '--root', 'root.json', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!]
     const { code, out, error } = await inProcess(this.place.directory, args, 'upstart')

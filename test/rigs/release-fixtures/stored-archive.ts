@@ -21,11 +21,13 @@ function compress(tar: Uint8Array, fixture: string, archive: Archive): void {
   writeFileSync(join(fixture, `${archive}.tar.zst`), zstdCompressSync(tar, { params }))
 }
 
-/** One chunk holds a whole archive. Thousands of small chunks would keep the garbage collector busy, and unused pages cost nothing. */
-const CHUNK_BYTES = 2 ** 29
+/** The stored fleets fit into one chunk of this size. Thousands of small chunks would keep the garbage collector busy. */
+const STORED_BYTES = 2 ** 29
 
-const decompress = (fixture: string, archive: Archive): Buffer =>
-  zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)), { chunkSize: CHUNK_BYTES })
+function decompress(fixture: string, archive: Archive): Buffer {
+  const options = archive === 'stored' ? { chunkSize: STORED_BYTES } : {}
+  return zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)), options)
+}
 
 export function packDirectory(directory: string, fixture: string, archive: 'stored' | 'packed'): void {
   // These options make the archive reproducible.

@@ -15,7 +15,7 @@ const KNOWN_SEEDS = {
   nextRound: 12,
   transfer: 12
 }
-/** These seeds are tried if a change of the random draws has replaced such a scenario. */
+/** These seeds are tried if a known seed no longer finds its notification, because the random draws have changed. */
 const FURTHER_SEEDS = Array.from({ length: 14 }, (_, index) => index + 1)
 
 /** A run may violate another rule first, in which case it is not searched for missed notifications. */
@@ -37,7 +37,7 @@ describe('planted missed notifications (SPEC M76)', function () {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }
-      const seed = [known, ...FURTHER_SEEDS].find(finds)
+      const seed = [...new Set([known, ...FURTHER_SEEDS])].find(finds)
       PeerContext.prototype.report = report
       assert.ok(seed !== undefined)
       assert.ok(innocent.has(seed) || !finds(seed), `seed ${seed}`)

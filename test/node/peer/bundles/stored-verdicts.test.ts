@@ -16,7 +16,7 @@ for (const name of releasesSince('0.6.0-5b01b704'))
     const read = (path: string) => JSON.parse(readFileSync(release.file(path), 'utf8'))
 
     before(async () => {
-      release = new FrozenRelease(name, ['*'])
+      release = new FrozenRelease(name, ['*.upgrade', '*root.json', 'verdicts.json', 'studio/answers.json'])
       verdicts = await judgeStored({ openUpgradeFile, openTrust, UpgradeLog, checkSchedules }, release.old.directory)
     })
     after(() => release.remove())
