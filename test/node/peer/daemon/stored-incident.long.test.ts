@@ -17,6 +17,7 @@ const member = ({ peers }: Status, name: string) => peers.find((one) => one.name
 for (const name of releasesSince('0.3.0-300431a7'))
   describe(`the incident that release ${name} stored (SPEC J3, D7; real peers)`, function () {
     this.timeout(300_000)
+    const hasFindingIds = releasesSince('0.4.0-538c682e').includes(name)
     let release: FrozenRelease
     let fleet: LiveFleet
     let client: Client
@@ -61,12 +62,33 @@ for (const name of releasesSince('0.3.0-300431a7'))
       return port
     }
 
-    it('X24: the turn holds the other members back until the operator ends it', async () => {
+    /** Only the finding that has no stored acceptance has to be accepted. */
+    async function assertStoredAcceptanceCounts(): Promise<void> {
+      const stored = read('answers.json')
+      assert.equal(stored.history.acceptances.length, 1)
+      assert.deepEqual((await client.history()).acceptances, stored.history.acceptances)
+
+      const { ranked } = member(await client.status(), 'a')!.rehearsals!['Journal']!
+      const open = ranked!.filter(({ accepted }) => accepted !== true)
+      assert.deepEqual(
+        open.map(({ rank }) => rank),
+        ['data']
+      )
+      assert.equal(ranked!.length, 1 + stored.history.acceptances[0].ids.length)
+      await run(`accept 2 --only ${open[0]!.id} --sign me`)
+      await reaches(
+        'version 2 serves',
+        ({ objects }) => objects['Journal']!.version === 2 && objects['Journal']!.serving
+      )
+    }
+
+    it('X24, L24: the turn holds the other members back until the operator ends it, and a stored acceptance still counts', async () => {
       await start(readBootIdentity())
       assert.deepEqual(member(await client.status(), 'b')!.turn, member(read('answers.json').status, 'b')!.turn)
       assert.match((await run('maintain --data a --for 5s true', 6)).reason, /permit/)
       await run('maintain --data b --end')
       assert.partialDeepStrictEqual(await run('maintain --data a true'), { outcome: 'done', basis: 'permit' })
+      if (hasFindingIds) await assertStoredAcceptanceCounts()
     })
 
     it('the reboot ends the turn, the history is whole, and the halt stays until its finding is accepted', async () => {
@@ -88,7 +110,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       await run('wait 2', 3)
       assert.equal(await euros(), JOURNAL_ENTRY.euros)
 
-      const needsRetry = !releasesSince('0.4.0-538c682e').includes(name)
+      const needsRetry = !hasFindingIds
       if (needsRetry) {
         // The findings of 0.3.0 have no ids, and an acceptance without them would also cover the unseen losses of other hosts.
         const { remedy } = await run('accept 2 --sign me', 3)
@@ -113,25 +135,4 @@ for (const name of releasesSince('0.3.0-300431a7'))
       // Between a retry and the new finding, the peer may see the problem end.
       assert.match(seen.join(), needsRetry ? /^began,ended(,began,ended)?$/ : /^began,ended$/)
     })
-
-    if (releasesSince('0.4.0-538c682e').includes(name))
-      it('L24: the stored acceptance still counts, so only the other finding has to be accepted', async () => {
-        const stored = read('answers.json')
-        await start('an earlier boot')
-        assert.equal(stored.history.acceptances.length, 1)
-        assert.deepEqual((await client.history()).acceptances, stored.history.acceptances)
-
-        const { ranked } = member(await client.status(), 'a')!.rehearsals!['Journal']!
-        const open = ranked!.filter(({ accepted }) => accepted !== true)
-        assert.deepEqual(
-          open.map(({ rank }) => rank),
-          ['data']
-        )
-        assert.equal(ranked!.length, 1 + stored.history.acceptances[0].ids.length)
-        await run(`accept 2 --only ${open[0]!.id} --sign me`)
-        await reaches(
-          'version 2 serves',
-          ({ objects }) => objects['Journal']!.version === 2 && objects['Journal']!.serving
-        )
-      })
   })
