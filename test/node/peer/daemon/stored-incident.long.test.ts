@@ -107,7 +107,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
 
       const status = await run('status')
       assert.deepEqual(member(status, 'a')!.rehearsals, member(stored.status, 'a')!.rehearsals)
-      await run('wait 2 --settle 2s', 3)
+      await run('wait 2', 3)
       assert.equal(await euros(), JOURNAL_ENTRY.euros)
 
       const needsRetry = !hasFindingIds
