@@ -29,7 +29,7 @@ export interface YamlFormat {
   isText(key: string): boolean
 }
 
-/** Nearly every file is smaller than this. A buffer for the largest file would trigger a full garbage collection in each command. */
+/** Nearly every file is smaller than this. A buffer for the largest file would trigger needless full garbage collections. */
 const INITIAL_BUFFER_BYTES = 64 * 1024
 
 /** Reads no more of a file than `parseYamlFile` needs in order to refuse its size. The file may be a pipe. */
