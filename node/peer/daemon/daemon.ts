@@ -18,7 +18,7 @@
 
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
@@ -368,6 +368,8 @@ class Daemon implements StartedPeer {
     annex.close()
     platform.onClosing()
     for (const stop of this.#stopTasks) stop()
+    // The core stores what is pending in the next turn, and the rest of an embedded peer's shutdown may need no turn at all.
+    await nextTurn()
     // Clients are served while background processes finish their jobs.
     await this.#parts.objects.prepareShutdown()
     this.#parts.objects.announceDrains()

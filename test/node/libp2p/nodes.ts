@@ -69,6 +69,12 @@ export const isTagged = async (node: Libp2p, other: Pick<Libp2p, 'peerId'>): Pro
 export const untilNeighbours = (one: Libp2p, other: Libp2p): Promise<void> =>
   until('the nodes are neighbours', async () => (await isTagged(one, other)) && (await isTagged(other, one)))
 
+export const isListed = (node: ServiceNode, other: Libp2p): boolean =>
+  node.services.upstart.status().peers.some(({ peer }) => peer === `${other.peerId}`)
+
+export const untilListed = (node: ServiceNode, other: Libp2p): Promise<void> =>
+  until('the status lists the other node', () => isListed(node, other))
+
 /** Returns the protocols of the service that have an open stream between two nodes. */
 export const streamsBetween = (node: Libp2p, other: Libp2p): string[] =>
   node

@@ -17,7 +17,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { FAR, testFleet } from '../../src/upgrade/fleet.ts'
 import { inProcess } from '../cli/in-process.ts'
-import { addressesOf, Nodes } from './nodes.ts'
+import { addressesOf, isListed, Nodes, untilListed } from './nodes.ts'
 
 describe('the start of the libp2p service (SPEC N40, N43)', () => {
   afterEach(() => nodes.stop())
@@ -166,6 +166,17 @@ describe('the start of the libp2p service (SPEC N40, N43)', () => {
     assert.throws(() => node.services.upstart.status(), { name: 'Usage' })
     await node.start()
     assert.equal(node.services.upstart.status().name, 'a')
+  })
+
+  it('O31: a node remembers a host that it has met just before its stop', async () => {
+    const node = await nodes.start('a')
+    const other = await nodes.start('b')
+    await other.dial(node.getMultiaddrs())
+    await untilListed(node, other)
+    await node.stop()
+    await other.stop()
+    await node.start()
+    assert.ok(isListed(node, other))
   })
 
   it('a lock works without the key, and a backup says that it lacks the key', async () => {

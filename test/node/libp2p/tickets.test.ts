@@ -4,7 +4,7 @@ import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { Joining } from '../../../node/peer/daemon/joining/joining.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
-import { Nodes, type ServiceNode, untilNeighbours } from './nodes.ts'
+import { Nodes, type ServiceNode, untilListed } from './nodes.ts'
 
 describe('an expired ticket (SPEC A5)', () => {
   it('only a peer with a valid ticket can cast doubt on the ticket of this peer', () => {
@@ -35,7 +35,7 @@ describe('an expired ticket (SPEC A5)', () => {
     const a = await start('a', await generateKeyPair('Ed25519'))
     const before = await start('b', key)
     await before.dial(a.getMultiaddrs())
-    await untilNeighbours(a, before)
+    await untilListed(a, before)
     await before.stop()
     await a.stop()
     await a.start()
