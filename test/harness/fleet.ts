@@ -81,8 +81,18 @@ export async function assertUnavailable(call: () => Promise<unknown>, message = 
 }
 
 /**
- * Every fleet has the same keys, and packing is deterministic (SPEC U9), so all processes of a test run share the packed
- * upgrades. Packing takes half a second of CPU time.
+ * Test processes that run at the same time get different roots, and so different fleets. Otherwise a peer that dials the port of
+ * a stopped neighbour would join the peer of another test that has since been given that port.
+ */
+export const ownKeys = (offset = 0, isPrivate = false): TestFleet =>
+  testFleet(offset, FAR + 1000 * Number(process.env['UPSTART_TEST_SLOT'] ?? 0), isPrivate)
+
+/** The fleet for which earlier releases have packed the upgrade files of `packedBy`. */
+export const frozenKeys = (): TestFleet => testFleet()
+
+/**
+ * Packing is deterministic (SPEC U9), so all processes of a test run that have the same root share the packed upgrades. Packing
+ * takes half a second of CPU time.
  */
 const PACKED = process.env['UPSTART_TEST_PACKED']
 
@@ -117,22 +127,22 @@ export class LiveFleet {
 
   /** @param offset selects the keys, so a different offset gives a different fleet */
   static async create(offset = 0, isPrivate = false, within = tmpdir()): Promise<LiveFleet> {
-    const fleet = new LiveFleet(testFleet(offset, FAR, isPrivate))
+    const fleet = new LiveFleet(ownKeys(offset, isPrivate))
     await fleet.#open(within)
     return fleet
   }
 
   /** Returns one object for all tests of a suite, which is reset before each test. */
-  static ofEachTest(): LiveFleet {
-    const fleet = new LiveFleet(testFleet(0, FAR))
+  static ofEachTest(keys = ownKeys()): LiveFleet {
+    const fleet = new LiveFleet(keys)
     beforeEach(() => fleet.#open())
     afterEach(() => fleet.close())
     return fleet
   }
 
   /** Returns a fleet that the tests of a suite share. */
-  static ofSuite(): LiveFleet {
-    const fleet = new LiveFleet(testFleet(0, FAR))
+  static ofSuite(keys = ownKeys()): LiveFleet {
+    const fleet = new LiveFleet(keys)
     before(() => fleet.#open())
     after(() => fleet.close())
     return fleet

@@ -72,7 +72,8 @@ export class Pool {
   readonly #files = mkdtempSync(join(tmpdir(), 'ut-'))
   /** The product syncs often, so on a real disk the tests would mostly wait. They use a tmpfs if possible, which requires root. */
   readonly #before = canMount(this.#files) ? ON_OWN_DISK : []
-  readonly #running = new Set<MochaProcess>()
+  /** Each running process has a slot of its own, from 1 up, which selects its fleet in `test/harness/fleet.ts`. */
+  readonly #running = new Map<number, MochaProcess>()
   readonly #results: FileResult[] = []
   #started = 0
 
@@ -116,7 +117,7 @@ export class Pool {
 
   /** Kills the remaining processes, and removes the temporary files. */
   close(): void {
-    for (const mocha of this.#running) mocha.kill()
+    for (const mocha of this.#running.values()) mocha.kill()
     for (const directory of [this.#directory, this.#files])
       rmSync(directory, { recursive: true, force: true, maxRetries: 5 })
   }
@@ -154,6 +155,8 @@ export class Pool {
 
   async #mocha({ files, options, computes }: Batch, onFile: (result: FileResult) => void): Promise<Exit> {
     this.#started += 1
+    let slot = 1
+    while (this.#running.has(slot)) slot += 1
     const mocha = new MochaProcess({
       before: this.#before,
       nodeFlags: computes ? COMPUTING_FLAGS : [],
@@ -164,6 +167,7 @@ export class Pool {
         // Compilation is half of a process's startup time, so all processes share one compile cache.
         NODE_COMPILE_CACHE: join(this.#directory, 'compiled'),
         UPSTART_TEST_PACKED: this.#directory,
+        UPSTART_TEST_SLOT: String(slot),
         // Most tests that deploy are not about the check. Those that are pass --effort.
         UPSTART_EFFORT: 'short',
         // The peers of the tests must install versions on a machine without a sandbox too.
@@ -177,11 +181,11 @@ export class Pool {
       onFile,
       print: this.#init.print
     })
-    this.#running.add(mocha)
+    this.#running.set(slot, mocha)
     try {
       return await mocha.ended()
     } finally {
-      this.#running.delete(mocha)
+      this.#running.delete(slot)
     }
   }
 }

@@ -11,8 +11,7 @@ import { dirname, join, relative } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createPeer, type RunningPeer } from '../../../node/index.ts'
 import { Generator } from '../../../src/prng.ts'
-import { LiveFleet } from '../../harness/fleet.ts'
-import { testFleet } from '../../src/upgrade/fleet.ts'
+import { LiveFleet, ownKeys } from '../../harness/fleet.ts'
 import { audit, callNotes, reachHead, sourceOf, VERSIONS } from './audit.ts'
 import { DiskModel, type Loss, materialise } from './image.ts'
 import type { DiskCuts } from './store.ts'
@@ -140,7 +139,7 @@ function note(known: Known, said: string, result: DiskCuts): void {
 async function wrongWith(data: string, { version, acknowledged }: Known): Promise<string | undefined> {
   let peer: RunningPeer | undefined
   try {
-    peer = await createPeer({ data, root: testFleet().rootBytes, sandbox: 'none' })
+    peer = await createPeer({ data, root: ownKeys().rootBytes, sandbox: 'none' })
     if (version > 0) await audit(peer, data, await reachHead(peer, version), acknowledged)
     return undefined
   } catch (error) {

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { logChangedValues } from '../../../../node/base/encoding/value-codec.ts'
 import { CHANGED_VALUE } from '../../../../src/versions/exact-values.ts'
-import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
+import { allAt, frozenKeys, LiveFleet, until } from '../../../harness/fleet.ts'
 import { PREVIOUS, packedBy, releasesBefore } from '../../../harness/frozen-release.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { previousRuntimes } from '../../library/forms/packed-histories.ts'
@@ -93,9 +93,10 @@ describe('values that the store would change', function () {
       await node.close()
     })
 
-  it('H16: a peer logs one warning for such values of an earlier bundle', async () => {
-    const fleet = await LiveFleet.create()
-    try {
+  describe('on a real peer', () => {
+    const fleet = LiveFleet.ofSuite(frozenKeys())
+
+    it('H16: a peer logs one warning for such values of an earlier bundle', async () => {
       const out = packedBy('0.1.0-a511d902', FROZEN, fleet.directory)
       const { stderr } = await fleet.spawn('p0')
       const client = await fleet.client()
@@ -109,9 +110,7 @@ describe('values that the store would change', function () {
         warnings().map(({ level }) => level),
         [40, 40]
       )
-    } finally {
-      await fleet.close()
-    }
+    })
   })
 
   it('H16: a hand-written migration fails for them', async () => {

@@ -9,7 +9,7 @@ import { type Client, createClient, type RunningPeer } from '../../../../node/in
 import { openUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { pauseObjects } from '../../../../node/platform/backups/paused-objects.ts'
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
-import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
+import { allAt, type Daemon, frozenKeys, LiveFleet, until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
 import { packedBy } from '../../../harness/frozen-release.ts'
 import { FAR } from '../../../src/upgrade/fleet.ts'
@@ -55,7 +55,7 @@ interface Reply {
 
 /** `home` has the gateways, `member` is in its group, `stranger` is in another group, and `edge` runs no class. */
 class Shop {
-  readonly fleet = LiveFleet.ofSuite()
+  readonly fleet: LiveFleet
   home!: Daemon
   member!: RunningPeer
   stranger!: RunningPeer
@@ -63,6 +63,10 @@ class Shop {
   readonly #ports = new Map<string, number>()
   readonly #files: string[] = []
   readonly #acknowledged: string[] = []
+
+  constructor(fleet = LiveFleet.ofSuite()) {
+    this.fleet = fleet
+  }
 
   async open(): Promise<void> {
     const { fleet } = this
@@ -361,7 +365,7 @@ export default defineUpgrade({ version: 1, description: 'shop', classes: { Cart:
 
 describe('a gateway, with versions that release 0.3.0 packed', function () {
   this.timeout(2 * BOUND_MS)
-  const shop = new Shop()
+  const shop = new Shop(LiveFleet.ofSuite(frozenKeys()))
   before(async () => {
     await shop.open()
     // That release has packed a separate Cart and a replicated Pool from `classSource`.

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { copyFileSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
-import { LiveFleet, until } from '../../../harness/fleet.ts'
+import { frozenKeys, LiveFleet, until } from '../../../harness/fleet.ts'
 import { packedBy } from '../../../harness/frozen-release.ts'
 import { JournalHost } from './journal-host.ts'
 
@@ -12,7 +12,7 @@ const SANDBOX = ['--sandbox', 'bwrap', '--allow', 'network']
 describe('servers that write outside of their directory (SPEC H9; real peers)', function () {
   this.timeout(400_000)
   afterEach(() => host.endOld())
-  const fleet = LiveFleet.ofEachTest()
+  const fleet = LiveFleet.ofEachTest(frozenKeys())
   const host = new JournalHost(fleet)
 
   it('H9: a version that 0.2.0 packed runs and is reported, also after a rollback, and a new version fails', async function () {

@@ -65,6 +65,21 @@ describe('the test runner', () => {
     assert.deepEqual([moving!.file, moving!.passed], [one.files[0], 2])
   })
 
+  it('gives processes that run at the same time different fleets, and reuses the fleet of one that has ended', async () => {
+    const harness = JSON.stringify(join(import.meta.dirname, '../../../harness/fleet.ts'))
+    const source = `import { LiveFleet } from ${harness}
+      it('names its fleet', async () => {
+        const fleet = await LiveFleet.create()
+        console.log('fleet ' + fleet.keys.trust.fleet)
+        await fleet.close()
+      })`
+    let output = ''
+    const batches = ['first', 'second', 'third'].map((name) => batch({ [name]: source }))
+    await run(batches, { spare: { share: () => 0 }, print: (text) => (output += text) })
+    const fleets = output.match(/^fleet \w{64}$/gm)!
+    assert.deepEqual([fleets.length, new Set(fleets).size], [3, 2])
+  })
+
   it('charges the CPU time of child processes to the file that started them', function () {
     if (process.platform !== 'linux') this.skip() // lacks: Linux
     assert.ok(results['good']!.cpuMs >= 150 && results['good']!.wallMs > 0)
