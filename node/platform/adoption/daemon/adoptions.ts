@@ -106,6 +106,7 @@ export class AdoptionRequests {
 
   close(): void {
     this.#isClosed = true
+    this.#isBooting = false
     clearTimeout(this.#timer)
   }
 

@@ -66,6 +66,20 @@ describe('Z3: how a peer answers adoption requests', () => {
     assert.equal((await asked).version, 1)
   })
 
+  it('a peer that is closed before it has booted leaves the request to its next run', async () => {
+    const executing = new Set<string>()
+    const startRun = (run: string) =>
+      start({ objects: { isBusy: () => false, filesOf: () => void executing.add(run) } })
+    const asked = askPeer(data, 'Notes', { order: 'look' })
+    startRun('closed')
+    adoptions.close()
+    boot()
+    startRun('next')
+    boot()
+    await asked
+    assert.deepEqual([...executing], ['next'])
+  })
+
   it('an unexpected error is logged once and reported as a problem, until a retry succeeds', async () => {
     let failures = 0
     const logged: unknown[] = []
