@@ -81,8 +81,8 @@ export async function assertUnavailable(call: () => Promise<unknown>, message = 
 }
 
 /**
- * Test processes that run at the same time get different roots, and so different fleets. Otherwise a peer that dials the port of
- * a stopped neighbour would join the peer of another test that has since been given that port.
+ * The concurrent processes of one test run get different trust roots, and so different fleets. Otherwise a peer that dials the
+ * port of a stopped neighbour would join the peer of another test that has since been given that port.
  */
 export const ownKeys = (offset = 0, isPrivate = false): TestFleet =>
   testFleet(offset, FAR + 1000 * Number(process.env['UPSTART_TEST_SLOT'] ?? 0), isPrivate)

@@ -368,7 +368,7 @@ class Daemon implements StartedPeer {
     annex.close()
     platform.onClosing()
     for (const stop of this.#stopTasks) stop()
-    // The core stores what is pending in the next turn, and the rest of an embedded peer's shutdown may need no turn at all.
+    // The core handles `stopping` in the next turn. A peer with no dashboard and no objects would otherwise close its loop first.
     await nextTurn()
     // Clients are served while background processes finish their jobs.
     await this.#parts.objects.prepareShutdown()

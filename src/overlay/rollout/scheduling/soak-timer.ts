@@ -1,6 +1,6 @@
 /**
  * Measures the time that a schedule's condition accumulates while the peer is running (SPEC S3). The progress is persisted at
- * the start and then every 15 minutes, so a crash loses at most 15 minutes of soak time. More frequent writes would wake every
+ * the start and then every 15 minutes, so a restart loses at most 15 minutes of soak time. More frequent writes would wake every
  * waiting peer for a disk sync.
  */
 import type { Progress } from '../../../schedule/verdict.ts'

@@ -74,7 +74,7 @@ import {
 
 const MINUTE_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
-/** A history that has had calls is stored at least this often, so a crash loses at most this much of the history. */
+/** A history that has had calls is stored at least this often, so a restart loses at most this much of the history. */
 const STORE_MS = 15 * MINUTE_MS
 /**
  * A peer publishes a report each time the number of calls served reaches one of these values. A canary also publishes whenever
