@@ -214,7 +214,7 @@ class Rehearsal {
     if (hasRequests) await this.#stage.remove(upgraded.directory)
     await this.#confirmLosses()
     if (hasRequests && (await this.#listDecisive()).some((one) => rankOf(one) === 'data')) return DECIDED
-    if (listWritten === undefined && spareCodeIn === undefined) await this.#inspector[Symbol.asyncDispose]()
+    if (listWritten === undefined && spareCodeIn === undefined) await this.#inspector.kill()
     await replay.finish(restored)
     return unsent
   }

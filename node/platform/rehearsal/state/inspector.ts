@@ -23,7 +23,8 @@ export class Inspector implements AsyncDisposable {
   readonly #plan: InspectorInit
   #process: Promise<InspectingProcess> | undefined
   #isUnused = false
-  readonly #stop = (): void => void this[Symbol.asyncDispose]()
+  #isDisposed = false
+  readonly #stop = (): void => void this.kill()
 
   constructor(plan: InspectorInit) {
     this.#plan = plan
@@ -35,11 +36,13 @@ export class Inspector implements AsyncDisposable {
     void Promise.allSettled([this.#start()])
   }
 
-  #start(): Promise<InspectingProcess> {
+  async #start(): Promise<InspectingProcess> {
+    // Work that the disposal has interrupted may ask for another process, which nobody would kill.
+    if (this.#isDisposed) throw new Error('the inspection has ended')
     const { host, snapshot, work, readable } = this.#plan
     // SQLite has to write to a copy in order to recover it.
     this.#process ??= host.warmInspection(MODULE, snapshot === undefined ? [work] : [snapshot, work], readable)
-    return this.#process
+    return await this.#process
   }
 
   /** @throws NotInspected */
@@ -63,7 +66,7 @@ export class Inspector implements AsyncDisposable {
     try {
       return (await (await this.#start()).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
     } catch (cause) {
-      await this[Symbol.asyncDispose]()
+      await this.kill()
       if (mayRetry) return await this.runUntil(signal, name, ...args)
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })
     } finally {
@@ -71,10 +74,16 @@ export class Inspector implements AsyncDisposable {
     }
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  /** The next `run` starts another process. */
+  async kill(): Promise<void> {
     const starting = this.#process
     this.#process = undefined
     // A process that did not start is reported by `run`.
     await (await starting?.catch(() => undefined))?.kill()
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#isDisposed = true
+    return this.kill()
   }
 }

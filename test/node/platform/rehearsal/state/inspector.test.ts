@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { ProcessHost } from '../../../../../node/peer/processes/process-host.ts'
 import { trySandbox } from '../../../../../node/peer/processes/sandbox.ts'
 import { summarize } from '../../../../../node/platform/rehearsal/findings.ts'
-import { Inspector } from '../../../../../node/platform/rehearsal/state/inspector.ts'
+import { Inspector, NotInspected } from '../../../../../node/platform/rehearsal/state/inspector.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 
 describe('the process that compares the states of a rehearsal', () => {
@@ -19,6 +19,22 @@ describe('the process that compares the states of a rehearsal', () => {
     inspector.warm()
     await inspector[Symbol.asyncDispose]()
     assert.equal(kills, 1)
+  })
+
+  it('is not started again by the work that its disposal has interrupted', async () => {
+    let starts = 0
+    const killed = Promise.withResolvers<never>()
+    const inspector = createInspector(async () => {
+      starts += 1
+      return { run: () => killed.promise, kill: async () => killed.reject(new Error('it was killed')) }
+    })
+    inspector.warm()
+    const interrupted = assert.rejects(inspector.run('endWatch', 'state'), NotInspected)
+    await nextTurn()
+    await inspector[Symbol.asyncDispose]()
+    await interrupted
+    inspector.warm()
+    assert.equal(starts, 1)
   })
 
   it('gets one more try after an early start has failed', async () => {
