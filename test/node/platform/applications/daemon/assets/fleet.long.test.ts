@@ -179,7 +179,8 @@ describe('the assets of an application', function () {
   })
 
   it('the files of a release stay private until it is approved', async () => {
-    await deploy('nine', `${ASSETS}schedule: { all: [manual, { after: { delay: 1h } }] }\n`, '--for 5m', 5)
+    const schedule = 'schedule: { all: [manual, { after: { delay: 1h } }] }\n'
+    assert.match(await deploy('nine', ASSETS + schedule, '--for 5m', 5), /waits for you: .* requires an approval/)
     const { head } = await site.client.status()
     await site.until('the hosts have the release', ({ peers }) =>
       peers.some(({ name, objects }) => name === 'a' && objects['Shop']?.phase === 'waiting')
