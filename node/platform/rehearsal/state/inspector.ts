@@ -18,7 +18,10 @@ export interface InspectorInit
   readable?: string[]
 }
 
-/** Starts its process when it is first needed or warmed, and kills that process when the rehearsal is stopped. */
+/**
+ * Starts its process when it is first needed or warmed, and kills that process when the rehearsal is stopped. It starts no process
+ * after its disposal.
+ */
 export class Inspector implements AsyncDisposable {
   readonly #plan: InspectorInit
   #process: Promise<InspectingProcess> | undefined
@@ -38,7 +41,7 @@ export class Inspector implements AsyncDisposable {
 
   async #start(): Promise<InspectingProcess> {
     // Work that the disposal has interrupted may ask for another process, which nobody would kill.
-    if (this.#isDisposed) throw new Error('the inspection has ended')
+    if (this.#isDisposed) throw new Error('the inspection was stopped')
     const { host, snapshot, work, readable } = this.#plan
     // SQLite has to write to a copy in order to recover it.
     this.#process ??= host.warmInspection(MODULE, snapshot === undefined ? [work] : [snapshot, work], readable)
@@ -74,7 +77,7 @@ export class Inspector implements AsyncDisposable {
     }
   }
 
-  /** The next `run` starts another process. */
+  /** Unlike the disposal, this lets the next `run` start another process. */
   async kill(): Promise<void> {
     const starting = this.#process
     this.#process = undefined
