@@ -79,9 +79,13 @@ export class Comparisons implements DataComparisons {
   async prepare({ object, attempt }: AttemptId): Promise<void> {
     const { state, host } = this.#peer.core.objects.get(object)!
     if (!('entry' in state.phase) || host.rehearsals?.mayCompare(state) !== true) return
-    const { opened } = this.#open(object, state.phase.entry, attempt)
-    // The comparison tries again, and reports the failure if it recurs.
-    await opened.then((one) => one?.warm()).catch(() => this.release(object))
+    const session = this.#open(object, state.phase.entry, attempt)
+    try {
+      await (await session.opened)?.warm()
+    } catch {
+      // The comparison tries again, and reports the failure if it recurs. A later attempt may have its own session by now.
+      if (this.#sessions.get(object) === session) this.release(object)
+    }
   }
 
   #open(object: string, entry: string, attempt: number): Session {
