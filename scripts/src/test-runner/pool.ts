@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { freemem, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { processIds, readProcessFile, signal } from '../../../node/base/os/processes.ts'
 import { LOADING } from '../../../node/base/startup/loading.ts'
 import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
 import { type Exit, MochaProcess } from './mocha-process.ts'
@@ -118,6 +119,7 @@ export class Pool {
   /** Kills the remaining processes, and removes the temporary files. */
   close(): void {
     for (const mocha of this.#running.values()) mocha.kill()
+    killUsersOf(this.#files)
     for (const directory of [this.#directory, this.#files])
       rmSync(directory, { recursive: true, force: true, maxRetries: 5 })
   }
@@ -188,6 +190,13 @@ export class Pool {
       this.#running.delete(slot)
     }
   }
+}
+
+/** Some processes, such as the peers of a practice fleet, leave mocha's group and lose their parent, but keep its TMPDIR. */
+function killUsersOf(directory: string): void {
+  if (process.platform !== 'linux') return
+  for (const pid of processIds())
+    if (readProcessFile(pid, 'environ', 'utf8').includes(`TMPDIR=${directory}`)) signal(pid, 'SIGKILL')
 }
 
 function canMount(directory: string): boolean {

@@ -2,9 +2,11 @@ import assert from 'node:assert/strict'
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join, relative } from 'node:path'
+import { isEnding } from '../../../../node/base/os/processes.ts'
 import { type Batch, Pool, type PoolInit } from '../../../../scripts/src/test-runner/pool.ts'
 import { type FileResult, SLACK } from '../../../../scripts/src/test-runner/reporter.ts'
 import { Spare } from '../../../../scripts/src/test-runner/spare.ts'
+import { until } from '../../../harness/fleet.ts'
 
 describe('the test runner', () => {
   let directory: string
@@ -88,6 +90,20 @@ describe('the test runner', () => {
   it('temporary files of tests are in a private directory, and do not outlive the run', () => {
     const left = /^at (\/.*)$/m.exec(results['bad']!.failures)![1]!
     assert.ok(dirname(left) !== tmpdir() && !existsSync(dirname(left)), left)
+  })
+
+  it('a process that has left its group and its parent does not outlive the run', async function () {
+    if (process.platform !== 'linux') this.skip() // lacks: Linux
+    const leaving = `import { spawn } from 'node:child_process'
+      it('leaves', () => {
+        const child = spawn('sleep', ['100'], { detached: true, stdio: 'ignore' })
+        child.unref()
+        console.log('pid ' + child.pid)
+      })`
+    let output = ''
+    await run([batch({ leaving })], { print: (text) => (output += text) })
+    const pid = Number(/^pid (\d+)$/m.exec(output)![1])
+    await until('the process has ended', () => isEnding(pid))
   })
 
   it('a file that kills its process or does not load has failed, and the rest of its batch still runs', async () => {
