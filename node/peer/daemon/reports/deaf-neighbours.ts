@@ -14,8 +14,10 @@ const MAX_AHEAD_MS = 5 * 60_000
 /** These messages are sent even to a peer whose ticket is not accepted, so they do not prove that the sender listens. */
 const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'want'])
 
+type Core = Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf' | 'admission'>
+
 export class DeafNeighbours {
-  readonly #core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf'>
+  readonly #core: Core
   readonly #now: () => number
   /**
    * How often each peer has asked to become a neighbour since it last sent anything else. Its name is kept too, because the annex
@@ -24,7 +26,7 @@ export class DeafNeighbours {
   readonly #askers = new Map<string, { requests: number; name: string | undefined }>()
 
   /** @param now returns the wall-clock time in milliseconds */
-  constructor(core: Pick<PeerQueries, 'neighbours' | 'view' | 'annexOf'>, now: () => number) {
+  constructor(core: Core, now: () => number) {
     this.#core = core
     this.#now = now
   }
@@ -39,6 +41,9 @@ export class DeafNeighbours {
   }
 
   *problems(): Iterable<OwnProblem> {
+    const { admission } = this.#core
+    // A neighbour is right to ignore a peer whose ticket has expired or was revoked.
+    if (admission.own !== undefined && !admission.isGood(admission.own)) return
     for (const [other, { requests, name = '' }] of this.#askers) {
       if (!this.#core.neighbours.has(other)) this.#askers.delete(other)
       else if (requests >= UNHEARD_REQUESTS) yield this.#describe(other, name)

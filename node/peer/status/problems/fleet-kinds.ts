@@ -49,15 +49,22 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
 const findAddressProblem = ({ problems }: Known): SettingProblem | undefined =>
   problems.find(({ grade, value }) => grade === 'bad' && /^\/ip[46]\/[^/]+\/tcp\/\d+$/.test(value))
 
-/** If the queried peer reaches none of several peers, or has lost its own address, then it is more likely cut off itself. */
+/** Returns the remedy for the queried peer's own ticket, if other peers have a reason to ignore that ticket. */
+const adviseOnTicket = ({ problems }: Known): Remedy | undefined =>
+  problems.find(({ grade, fault }) => grade === 'bad' && fault?.fields?.['isTicket'] === true)?.remedy
+
+/** If the queried peer reaches none of several peers, or has lost its own ticket or address, then it is more likely cut off itself. */
 function isCutOff({ status, peers }: Description<Facts>): boolean {
+  if (adviseOnTicket(status) !== undefined) return true
   const others = otherPeers(status)
   if (!others.every(({ peer }) => peers.includes(peer))) return false
   return others.length > 1 || findAddressProblem(status) !== undefined
 }
 
-const describeIsolation = ({ status, peers }: Description<Facts>): string =>
-  `the queried peer cannot reach ${peers.length === 1 ? namesIn(status, peers) : `any of the ${peers.length} other peers`}`
+function describeIsolation({ status, peers }: Description<Facts>): string {
+  const areAll = peers.length > 1 && peers.length >= otherPeers(status).length
+  return `the queried peer cannot reach ${areAll ? `any of the ${peers.length} other peers` : namesIn(status, peers)}`
+}
 
 const stepsToRejoin = (status: Known): RemedyStep[] => [
   step('start the peers of the other members if they are down'),
@@ -194,6 +201,7 @@ export const FLEET_KINDS = {
         ? describeIsolation(description)
         : `${namesIn(description.status, description.peers)} cannot be reached${remarkOnDeadline(description)}`,
     cause: ({ detail = null }, { status, peers }) => {
+      if (adviseOnTicket(status) !== undefined) return 'the ticket of the queried peer is not accepted'
       const exit = peers.length === 1 ? findExit(status, peers[0]!) : undefined
       return exit === undefined ? detail : `it has exited because ${exit.why}`
     },
@@ -201,7 +209,7 @@ export const FLEET_KINDS = {
       const { status, alike, peers } = description
       const [first, second] = peers as [string, ...string[]]
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
-      if (isCutOff(description)) return adviseOnIsolation(status, peers)
+      if (isCutOff(description)) return adviseOnTicket(status) ?? adviseOnIsolation(status, peers)
       const exit = second === undefined ? findExit(status, first) : undefined
       if (exit !== undefined)
         return [
@@ -247,16 +255,17 @@ export const FLEET_KINDS = {
     },
     text: ({ facts }) =>
       `the queried peer knows of no other peers, although its group has ${formatCount(facts.others, 'other member')}`,
-    remedy: ({ facts }, { status }) => [
-      option('repair', null, ...stepsToRejoin(status)),
-      option(
-        'repair',
-        'if the other members are gone permanently',
-        step(
-          `restore their peers from backups, because group ${facts.group} cannot change its roster without a majority`
+    remedy: ({ facts }, { status }) =>
+      adviseOnTicket(status) ?? [
+        option('repair', null, ...stepsToRejoin(status)),
+        option(
+          'repair',
+          'if the other members are gone permanently',
+          step(
+            `restore their peers from backups, because group ${facts.group} cannot change its roster without a majority`
+          )
         )
-      )
-    ],
+      ],
     example: { subject: {}, severity: 'bad', facts: { group: 'db', others: 2 }, peers: ['PEER'] }
   }),
 

@@ -113,6 +113,13 @@ describe('upstart renew', function () {
     await expire('.upstart/operator.ticket')
     const expired = await fleet.start('b', null)
     assert.equal((await fleet.upstart('status', 1)).error.name, 'NotAdmitted')
+    await until('it misses the other peer', () => expired.status().concerns!.length > 1, 90_000)
+    const concerns = expired.status().concerns!
+    assert.deepEqual(
+      concerns.map(({ kind }) => kind),
+      ['isolated', 'ticket']
+    )
+    for (const { fix } of concerns) assert.match(fix!, /upstart renew/)
     await fleet.upstart('renew')
     const number = expired.status().ticket!.number
     await until('the other peer has its record', () =>

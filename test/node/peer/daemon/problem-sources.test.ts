@@ -9,11 +9,16 @@ const DAY_MS = 24 * 3_600_000
 
 describe('a neighbour that ignores this peer', () => {
   const ASK = { kind: 'neighbour', what: 'ask' } as Message
+  let isTicketGood: boolean
+  beforeEach(() => {
+    isTicketGood = true
+  })
   function watch(startedAt: number, ...messages: Message[]) {
     let isNeighbour = false
     const annexOf = () => (isNeighbour ? {} : { name: 'p2' })
     const core = {
       annexOf,
+      admission: { own: {}, isGood: () => isTicketGood },
       neighbours: { has: () => isNeighbour },
       view: { get: () => ({ incarnation: startedAt / 1000 }) }
     }
@@ -29,6 +34,11 @@ describe('a neighbour that ignores this peer', () => {
     assert.deepEqual(watch(NOW, ASK, ASK), [])
     assert.deepEqual(watch(NOW, ASK, ASK, ASK), [{ other: 'other', name: 'p2', isClockAhead: false }])
     assert.deepEqual(watch(NOW + 100 * DAY_MS, ASK, ASK, ASK), [{ other: 'other', name: 'p2', isClockAhead: true }])
+  })
+
+  it("is not blamed if this peer's own ticket is the cause", () => {
+    isTicketGood = false
+    assert.deepEqual(watch(NOW, ASK, ASK, ASK), [])
   })
 
   it('is no longer reported once it sends what it sends only to admitted peers', () => {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { healthOf } from '../../../../../node/peer/status/health/fleet-health.ts'
 import { verdictOf } from '../../../../../node/peer/status/health/headline.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
+import { advise, withFix } from '../../../../../src/remedy.ts'
 import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
@@ -56,6 +57,24 @@ describe('concerns', () => {
     assert.deepEqual([headline().state, concerns()[0]?.kind, concerns()[0]?.peers], ['bad', 'isolated', [other.peer]])
     status.upMs = 5_000
     assert.deepEqual(concerns(), [])
+  })
+
+  it('a peer whose own ticket is not accepted advises renewing it, and never replacing the hosts that ignore it', () => {
+    const [self, other] = status.peers as [PeerStatus, PeerStatus]
+    const fault = { kind: 'setting', fields: { isTicket: true } }
+    const renewal = withFix(advise('repair', 'renew the tickets'))
+    status.problems = [{ source: 'ticket', value: '', grade: 'bad', cause: '', since: status.at, fault, ...renewal }]
+    const isolation = { kind: 'isolated', fix: 'renew the tickets' }
+    const members = [self.peer, other.peer]
+    status.upMs = 120_000
+    status.rosters = [{ group: self.group!, number: 1, members, disputed: false, excluded: [] }]
+    status.peers = [self]
+    assert.partialDeepStrictEqual(concerns(), [isolation])
+
+    // Without gossip, the peer misses only its own neighbours.
+    status.peers = [self, other, { ...other, peer: 'third', missed: true }, { ...other, peer: 'fourth', missed: true }]
+    assert.partialDeepStrictEqual(concerns(), [{ ...isolation, peers: ['third', 'fourth'] }])
+    assert.doesNotMatch(concerns()[0]!.text, /any of/)
   })
 
   const SICK: readonly [what: string, change: (peer: PeerStatus, record: Record) => void, cause: RegExp][] = [
