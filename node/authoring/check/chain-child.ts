@@ -158,6 +158,8 @@ async function runGroup(
   const search = isGroup
     ? (await import('../../../src/spec/group/group-check.ts')).checkGroup
     : (await import('../../../src/spec/group/invariants.ts')).checkInvariants
+  // Add these modules to the compile cache too, while the code under check is still not loaded.
+  flushCompileCache()
   const check = await prepareGroup<{ gaps: string[] }>(
     work.classes,
     watchdog,
@@ -189,7 +191,7 @@ async function run(work: ChildWork): Promise<{ gaps: string[] }> {
 
 process.once('message', async (work: ChildWork) => {
   // Save the compile cache now, before the code under check is loaded. That code should not be cached, because its paths change
-  // with every run. The process is killed at the end, so the cache is not saved again.
+  // with every run. The process is killed at the end, so the cache is not saved on exit.
   flushCompileCache()
   if (work.histories <= FEW_HISTORIES) for (const flag of SHORT_CHECK_FLAGS) setFlagsFromString(flag)
   // Skip stack traces. Many generated calls throw, and reports never show the stack.

@@ -21,6 +21,7 @@ import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.t
 import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
+import { ModuleInstances } from './module-instances.ts'
 
 /** Wraps an error that a migration threw. */
 export class MigrationFailed extends Error {}
@@ -62,8 +63,6 @@ export class ChainCode {
 
   /** Evaluates the modules that a peer needs at a level again, so that their variables are reset as in a new process. */
   async reload(peer: string, level: number): Promise<void> {
-    // Most checks confirm nothing, and need not load the parser.
-    const { ModuleInstances } = await import('./module-instances.ts')
     const instances = new ModuleInstances()
     const own = new Map<string, any>()
     this.#ownExports.set(peer, own)

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { compileFunction, constants } from 'node:vm'
-import { parse } from '@babel/parser'
+import type { parse } from '@babel/parser'
 import { getOrInsert } from '../../../src/caches.ts'
 
 type Exports = Record<string, unknown>
@@ -58,9 +58,9 @@ function listImportMetas(root: object): Span[] {
   return found
 }
 
-function compile(path: string): Factory {
+function compile(path: string, parser: { parse: typeof parse }): Factory {
   const source = readFileSync(path, 'utf8')
-  const { program } = parse(source, { sourceType: 'module', attachComment: false })
+  const { program } = parser.parse(source, { sourceType: 'module', attachComment: false })
   const edits = listImportMetas(program).map((span) => ({ span, text: META }))
   const imports: string[] = []
   const exports: string[] = []
@@ -87,11 +87,14 @@ export class ModuleInstances {
   readonly #loaded = new Map<string, Promise<Exports>>()
 
   load(path: string): Promise<Exports> {
-    return getOrInsert(this.#loaded, path, () => {
+    return getOrInsert(this.#loaded, path, async () => {
       const meta = { url: pathToFileURL(path).href, filename: path, dirname: dirname(path) }
       const load = (specifier: string): Promise<Exports> =>
         specifier.startsWith('.') ? this.load(resolve(meta.dirname, specifier)) : import(specifier)
-      return getOrInsert(factories, path, () => compile(path))(load, meta)
+      // Most checks confirm nothing, and need not load the parser.
+      const parser = await import('@babel/parser')
+      const factory = getOrInsert(factories, path, () => compile(path, parser))
+      return await factory(load, meta)
     })
   }
 }
