@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { withPlan } from '../../../../node/authoring/check/check-input.ts'
 import { runChecks } from '../../../../node/authoring/check/check-process.ts'
-import { historyText } from '../../../../node/authoring/check/text.ts'
+import { historyText, reportText } from '../../../../node/authoring/check/text.ts'
+import { checkSource } from '../../../../node/cli/authoring/check.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
 
 const board = (members = '') => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
@@ -92,13 +93,16 @@ describe('a replicated class in a group under check', function () {
   })
 
   it('members that cannot vote for each other are found, and the history is kept and replayed', async () => {
-    const args = ['check', await second(''), '--parent', at('v1'), '--effort', 'short']
+    const source = await second('')
+    const args = ['check', source, '--parent', at('v1'), '--effort', 'short']
     const { code, out, error } = await runUpstart(args)
     assert.equal(code, 1, out + error)
     assert.match(out, /^ok: random histories.*\nVIOLATES type: three members/m)
     assert.match(out, /\*member \d upgrades\*/)
     assert.match(out, /at member \d failed: OutcomeUnknown: .*majority/)
-    assert.match((await runUpstart(args)).out, /VIOLATES type: histories that failed before/)
+    // The command would also repeat the check of the packed upgrade, which keeps no histories.
+    const again = await checkSource(source, { parent: [at('v1')], effort: 'short', seed: '1' }, () => undefined)
+    assert.match(reportText(again.reports[0]!, ''), /VIOLATES type: histories that failed before/)
     const replayed = await runUpstart([...args, '--replay', /--replay (\w+)\n/.exec(out)![1]!])
     assert.match(replayed.out, /member-\d: Board@\d puts .*\nviolates type: .* majority/s, replayed.error)
   })
