@@ -6,6 +6,8 @@ import { dirname, join } from 'node:path'
 import type { ChainReport } from '../../../../node/authoring/check/chain-check.ts'
 import { type Ended, runUpstart } from '../../cli/run-upstart.ts'
 
+export type Effort = 'short' | 'normal'
+
 export interface Version {
   /** The text of store.ts. */
   code: string

@@ -3,7 +3,7 @@
  * caches them for two minutes, so an expiry hides each mistake before a history ends. No trait changes what clients see.
  */
 import type { Generator } from '../../../../src/prng.ts'
-import type { Version } from './authored-upgrades.ts'
+import type { Effort, Version } from './authored-upgrades.ts'
 
 /** The ways to write each part of the class correctly. */
 const TRAITS = {
@@ -30,13 +30,20 @@ const RIGHT = {
   lookup: 'path'
 }
 
-type Mistake = { parts: Partial<typeof RIGHT>; method: string; breaksInvariant: boolean }
+interface Mistake {
+  parts: Partial<typeof RIGHT>
+  method: string
+  breaksInvariant: boolean
+  /** The effort that the mistake needs, if a short check misses it. */
+  effort?: Effort
+}
 
 export const MISTAKES: Record<string, Mistake> = {
   'fills the cache with a reply that a purge has overtaken': {
     parts: { load: 'const file = await this.origin.file(path); const epoch = this.epoch' },
     method: 'read',
-    breaksInvariant: true
+    breaksInvariant: true,
+    effort: 'normal'
   },
   'deletes a purge that was queued while it sent the previous one': {
     parts: { settle: 'this.state.delete(key)' },
