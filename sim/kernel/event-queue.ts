@@ -53,6 +53,8 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind]
 /** A span has 4096 milliseconds and the wheel has 4096 spans, so the wheel covers 4.7 hours. */
 const SPAN = 4096
 const SPANS = 4096
+/** The search for the next event skips blocks of this many milliseconds, because most are empty in a small or idle fleet. */
+const BLOCK = 64
 const FIRST_CAPACITY = 1024
 /**
  * The remaining fields of an event record. `WHAT` packs the kind and the node into one number, and the meaning of `ABOUT`
@@ -96,6 +98,8 @@ export class Kernel {
   readonly #heap: EventHeap
   /** The head of each list: first the milliseconds of the current span, then the later spans, then the overflow list. */
   readonly #lists = new Int32Array(SPAN + SPANS + 1).fill(-1)
+  /** For each block of the current span, 1 if an event has been placed in it. */
+  readonly #usedBlocks = new Uint8Array(SPAN / BLOCK)
   /** The millisecond whose events are in the heap, and the span that contains it. */
   #tick = 0
   #span = 0
@@ -222,6 +226,7 @@ export class Kernel {
     const span = Math.floor(tick / SPAN)
     const isNear = span === this.#span
     const list = isNear ? tick - span * SPAN : span < this.#span + SPANS ? SPAN + (span % SPANS) : BEYOND
+    if (isNear) this.#usedBlocks[Math.floor(list / BLOCK)] = 1
     const next = this.#lists[list]!
     this.#links[2 * slot] = next
     this.#links[2 * slot + 1] = -1 - list
@@ -240,15 +245,24 @@ export class Kernel {
     if (this.#pending === 0) return this.#skip(until)
     const first = this.#span * SPAN
     const last = Math.min(first + SPAN - 1, Math.floor(until))
-    while (this.#tick < last) {
-      this.#tick += 1
-      if (this.#lists[this.#tick - first]! < 0) continue
-      this.#placeAll(this.#tick - first)
+    const list = this.#findList(this.#tick + 1 - first)
+    if (first + list <= last) {
+      this.#tick = first + list
+      this.#placeAll(list)
       return true
     }
+    this.#tick = Math.max(this.#tick, last)
     if (this.#tick + 1 > until) return false
     this.#enterSpan(this.#span + 1)
     return true
+  }
+
+  /** Returns the first millisecond of the current span that has events and is not before `from`, or `SPAN` if there is none. */
+  #findList(from: number): number {
+    let list = from
+    while (list < SPAN && this.#lists[list]! < 0)
+      list += this.#usedBlocks[Math.floor(list / BLOCK)] === 1 ? 1 : BLOCK - (list % BLOCK)
+    return list
   }
 
   /** When no events are pending, the wheel jumps straight to `until`. */
@@ -261,6 +275,7 @@ export class Kernel {
   #enterSpan(span: number): void {
     this.#span = span
     this.#tick = span * SPAN
+    this.#usedBlocks.fill(0)
     this.#placeAll(SPAN + (span % SPANS))
     // The overflow list is redistributed twice per revolution of the wheel, so that none of its events fires late.
     if (span % (SPANS / 2) === 0) this.#placeAll(BEYOND)
