@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict'
 import { listEvents, newHost } from './events.ts'
 import { type Demand, judgeProgress, judgeRemedy, judgeSafety, judgeStandings, LAWS } from './laws.ts'
-import { copyOf, observe, planFor, type World } from './world.ts'
+import { copyOf, observe, type Plan, planFor, type World } from './world.ts'
+import { keyOf } from './world-key.ts'
 
 const SOUND = 'deploy (defect null, gate canary)'
 const UNGUARDED = 'deploy (defect null, gate none)'
@@ -40,10 +41,6 @@ const OPENINGS = {
 
 const listPlans = (world: World, service = observe(world)) => world.hosts.map((host) => planFor(world, service, host))
 
-/** Hosts differ only in their state, so their order does not matter. */
-const keyOf = ({ others, versions, hosts }: World): string =>
-  `${others} ${versions.map(Object.values)} ${hosts.map((one) => [one.state, one.held, one.reports.map(Object.values)].join()).sort()}`
-
 /** Returns the number of distinct worlds. A failure names the shortest history that breaks a law. */
 function explore(sharesDatabase: boolean, opening: string[], depth: number, met: Set<string>): number {
   const start: World = {
@@ -54,8 +51,9 @@ function explore(sharesDatabase: boolean, opening: string[], depth: number, met:
   }
   for (const name of opening) new Map(listEvents(start, listPlans(start))).get(name)?.(start)
   const seen = new Set([keyOf(start)])
-  const queue = [{ world: start, history: [] as string[] }]
-  for (const { world, history } of queue) {
+  const queue: { world: World; history: string[]; plans: Plan[] }[] = []
+  // Most worlds are at the greatest depth. They are judged as soon as they are found, so that the queue does not have to keep them.
+  const visit = (world: World, history: string[]): void => {
     const demand: Demand = (law, holds) => {
       met.add(law)
       if (!holds) assert.fail(`Broken: ${LAWS[law]}.\n${history.join('\n')}\n${JSON.stringify(world)}`)
@@ -65,14 +63,17 @@ function explore(sharesDatabase: boolean, opening: string[], depth: number, met:
     judgeStandings(world, service, demand)
     for (const [at, host] of world.hosts.entries())
       if (host.state === 'on') for (const judge of [judgeSafety, judgeProgress]) judge(world, host, plans[at]!, demand)
-    if (history.length === depth) continue
+    if (history.length === depth) return
     judgeRemedy(world, demand)
+    queue.push({ world, history, plans })
+  }
+  visit(start, [])
+  for (const { world, history, plans } of queue)
     for (const [name, apply] of listEvents(world, plans)) {
       const next = copyOf(world)
       apply(next)
-      if (seen.size < seen.add(keyOf(next)).size) queue.push({ world: next, history: [...history, name] })
+      if (seen.size < seen.add(keyOf(next)).size) visit(next, [...history, name])
     }
-  }
   return seen.size
 }
 

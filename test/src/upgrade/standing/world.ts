@@ -69,13 +69,13 @@ export const versionAt = (world: World, number: number | undefined) =>
 export const listOnline = (world: World) => world.hosts.filter(({ state }) => state === 'on')
 export const reportOf = (host: Host, number: number) => host.reports.find(({ version }) => version === number)
 export const listReports = (world: World, { number }: Version) =>
-  world.hosts.flatMap((host) => reportOf(host, number) ?? [])
+  world.hosts.map((host) => reportOf(host, number)).filter((report) => report !== undefined)
 
 const STATES = { installation: 'failed', crash: 'sick', requests: 'runs' } as const
 
-function observeHost(host: Host, peer: string, version: number): HostEvidence[] {
+function observeHost(host: Host, peer: string, version: number): HostEvidence | undefined {
   const report = reportOf(host, version)
-  if (report === undefined && (host.held < version || host.state === 'removed')) return []
+  if (report === undefined && (host.held < version || host.state === 'removed')) return undefined
   const reported = report?.symptom === 'installation' ? 0 : version
   const record = { version: report ? reported : host.held, phase: 'idle', target: 0 } as ObjectRecord
   // Visitors cause a few failures everywhere, and a crash fails requests too.
@@ -88,7 +88,7 @@ function observeHost(host: Host, peer: string, version: number): HostEvidence[] 
     state: report ? STATES[report.symptom] : ('runs' as const),
     traffic: { version, served: 50, perSecond: 1, recent, baseline: { calls: 1000, failed: 0 } }
   }
-  return [readHostEvidence(observed, { version, isOfApplication: true }, 0) ?? []].flat()
+  return readHostEvidence(observed, { version, isOfApplication: true }, 0)
 }
 
 export function observe(world: World): ServiceEvidence {
@@ -115,7 +115,9 @@ export function observe(world: World): ServiceEvidence {
       leftFaults: one.left === null ? [] : [{ cause: one.left, peers: ['moved on'] }],
       hasBeenSteady: one.steady,
       exceedsLimits: isGuardUp(world, one),
-      hosts: world.hosts.flatMap((host, peer) => observeHost(host, String(peer), one.number))
+      hosts: world.hosts
+        .map((host, peer) => observeHost(host, String(peer), one.number))
+        .filter((host) => host !== undefined)
     }))
   }
 }
