@@ -1,19 +1,6 @@
-/** Runs the hash table's scenario file, and with it its scheduling function, in the simulator. */
+/** Tests the hash table's scheduling function in the simulator. `simulated.search.test.ts` runs the scenario at its full size. */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
-import { join } from 'node:path'
-import { promisify } from 'node:util'
-import type { Outcome } from '../../../sim/runs/outcome.ts'
-
-const ROOT = join(import.meta.dirname, '../../..')
-/** In a ring of six, any three members include two that share blocks. */
-const MOST_APART = 2
-
-/** The command runs in its own process, because it chooses the size of its heap. */
-async function simulate(...flags: string[]): Promise<Outcome> {
-  const args = ['node/bin/upstart.js', 'sim', 'examples/dhash/fleet.yaml', '--json', ...flags]
-  return JSON.parse((await promisify(execFile)(process.execPath, args, { cwd: ROOT })).stdout)
-}
+import { MOST_APART, simulate, testRollOut } from './simulated.ts'
 
 describe('examples/dhash in the simulator', function () {
   this.timeout(3_600_000)
@@ -23,10 +10,5 @@ describe('examples/dhash in the simulator', function () {
     assert(availability.groupDownMax > MOST_APART)
   })
 
-  it('upgrades 10,000 peers, at most two in each ring at a time, without a failed call', async () => {
-    const { outcome, upgraded, availability } = await simulate()
-    assert.deepEqual([outcome, upgraded.peers, availability.failed], ['finished', 10_000, 0])
-    assert(availability.groupDownMax <= MOST_APART, `${availability.groupDownMax} members were down at once`)
-    assert(availability.past > 0 && availability.future > 0, 'peers of both versions have called each other')
-  })
+  testRollOut(1_000, '--peers', '1000')
 })
