@@ -1,0 +1,3 @@
+import { testOrders } from './event-orders.ts'
+
+describe('simulated peers, in every order of events', () => testOrders('search'))
