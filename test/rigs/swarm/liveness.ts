@@ -54,11 +54,11 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
     cluster.bootstrap()
     commands.repeatInterrupted()
     site.wait(LOOK_MS)
-    forecasts.judge(commands.status(), follower.followed)
+    const status = commands.status()
+    forecasts.judge(status, follower.followed)
     const ailment = findAilment(site)
     const quietMs = site.now - Math.max(actedMs, cluster.progressMs)
     if (commands.isBusy || hosts.isBusy || (ailment !== undefined && quietMs < SETTLE_MS)) continue
-    const status = commands.status()
     if (status === undefined) throw new Error('no peer can be started')
     const problems = status.fleetProblems!.filter((one) => site.side?.isPostponed(one) !== true)
     if (ailment === undefined && problems.length === 0) return true
