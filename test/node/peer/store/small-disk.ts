@@ -31,8 +31,9 @@ export function smallDisk(mib: number, files?: number): SmallDisk | undefined {
   return {
     directory,
     fill(pages) {
+      const chunk = Buffer.alloc(256 * PAGE_BYTES, 1)
       try {
-        for (;;) appendFileSync(rubbish, Buffer.alloc(PAGE_BYTES, 1))
+        for (;;) appendFileSync(rubbish, chunk)
       } catch {
         truncateSync(rubbish, statSync(rubbish).size - pages * PAGE_BYTES)
       }
