@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, chownSync, mkdirSync, readdirSync } from 'node:fs'
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
@@ -21,6 +22,27 @@ const KILL = 'kill -9 $PPID'
 /** Each note is a file that every later command copies. Without a pause, the writer would also take a whole CPU core. */
 const WRITER_PAUSE_MS = 50
 
+type PeerInit = Omit<DaemonInit, 'name' | 'group'>
+
+/** The compile cache of each other user, who cannot write to the cache of the test run. */
+const caches = new Map<number, string>()
+
+function createCache(user: number): string {
+  const directory = mkdtempSync(join(tmpdir(), 'compiled-'))
+  chownSync(directory, user, user)
+  process.once('exit', () => removeDirectory(directory))
+  return directory
+}
+
+/** An earlier release starts too rarely to gain from a compile cache, and needs no loader for the libraries of this checkout. */
+const EARLIER_ENVIRONMENT = { NODE_DISABLE_COMPILE_CACHE: '1', NODE_OPTIONS: undefined }
+
+const runningEarlier = (release: string, init: PeerInit): PeerInit => ({
+  ...init,
+  program: join(release, PROGRAM),
+  environment: { ...init.environment, ...EARLIER_ENVIRONMENT }
+})
+
 /** Returns the options that start a peer as another user. Only root can use them. */
 function ownedBy(user: number, directory: string) {
   chmodSync(directory, 0o755)
@@ -28,7 +50,7 @@ function ownedBy(user: number, directory: string) {
   chownSync(join(directory, 'p0'), user, user)
   return {
     inside: ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups'],
-    environment: { HOME: directory, NODE_COMPILE_CACHE: undefined }
+    environment: { HOME: directory, NODE_COMPILE_CACHE: caches.getOrInsertComputed(user, createCache) }
   }
 }
 
@@ -42,15 +64,9 @@ export class Host {
   /** The directory of the release whose `upstart` is run. */
   #release = PRESENT
   /** How the peer is started. */
-  readonly #init: Omit<DaemonInit, 'name' | 'group'>
+  readonly #init: PeerInit
 
-  private constructor(
-    fleet: LiveFleet,
-    service: NotesService,
-    peer: Daemon,
-    client: Client,
-    init: Omit<DaemonInit, 'name' | 'group'>
-  ) {
+  private constructor(fleet: LiveFleet, service: NotesService, peer: Daemon, client: Client, init: PeerInit) {
     this.#init = init
     this.fleet = fleet
     this.service = service
@@ -77,8 +93,8 @@ export class Host {
     const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--log-level', 'info,objects=debug']
     const adopting = ['--adopt', 'Notes', '--proxy', `Notes@1=127.0.0.1:${port}`]
     const other = user === undefined ? {} : ownedBy(user, fleet.directory)
-    const init = { flags: [...listen, ...adopting], ...other }
-    const peer = await fleet.spawn('p0', 'g0', [], { ...init, program: join(release, PROGRAM) })
+    const init: PeerInit = { flags: [...listen, ...adopting], ...other }
+    const peer = await fleet.spawn('p0', 'g0', [], release === PRESENT ? init : runningEarlier(release, init))
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', NOTES))
     const host = new Host(fleet, service, peer, client, init)
@@ -104,7 +120,8 @@ export class Host {
 
   #startAt(data: string, args: readonly string[]) {
     const command = [join(this.#release, 'node/bin/upstart.js'), '--json', 'adopt', 'Notes', '--data', data, ...args]
-    const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] })
+    const env = this.#release === PRESENT ? process.env : { ...process.env, ...EARLIER_ENVIRONMENT }
+    const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'], env })
     const said = text(child.stdout)
     const output = once(child, 'exit').then(async () => JSON.parse((await said) || '{}') as Record<string, any>)
     // If the peer crashes, the test fails with the peer's log, and not with a command that got no response.
