@@ -46,6 +46,16 @@ export interface Downloaded {
 
 const addressOf = (index: number): string => `198.51.100.${index + 1}`
 
+async function poll<Value>(what: string, read: () => Promise<Value>, isMet: (value: Value) => boolean): Promise<Value> {
+  const deadline = performance.now() + BOUND_MS
+  for (;;) {
+    const value = await read()
+    if (isMet(value)) return value
+    if (performance.now() > deadline) throw new Error(`timed out waiting until ${what}: ${JSON.stringify(value)}`)
+    await delay(POLL_MS)
+  }
+}
+
 /** The peers are numbered in the order of their sites, so peer 0 is the source. Closing the fleet closes its network. */
 export class DownloadFleet {
   readonly lines: Line[] = []
@@ -76,7 +86,8 @@ export class DownloadFleet {
     }
     this.#bootstrap = await this.start(0)
     await Promise.all(this.#receivers.map((_, at) => this.start(at + 1)))
-    await this.until('all are neighbours', (all) => all.every(({ neighbours }) => neighbours === all.length - 1))
+    const countNeighbours = () => Promise.all(this.peers.map(({ call }) => call.countNeighbours()))
+    await poll('all are neighbours', countNeighbours, (all) => all.every((count) => count === all.length - 1))
   }
 
   /** Starts a peer, with the data of its last run. */
@@ -129,17 +140,18 @@ export class DownloadFleet {
   async download(bytes: number): Promise<Downloaded> {
     const { call } = this.peers[0]!
     const line = this.lines.at(-1)!
-    const before = { ...line.bytes(), ...(await call.progress()) }
+    const before = { ...line.bytes(), sentBytes: await call.countSentBytes() }
     await call.release(bytes)
     const { acceptedAt } = await call.progress()
-    const [source, ...receivers] = await this.until('all have the bundle', (all) =>
+    const [, ...receivers] = await this.until('all have the bundle', (all) =>
       all.every(({ unpackedAt }) => unpackedAt >= acceptedAt)
     )
+    const sentBytes = await call.countSentBytes()
     const { up, down } = line.bytes()
     return {
       ms: receivers.map(({ unpackedAt }) => unpackedAt - acceptedAt),
       copies: {
-        source: (source!.sentBytes - before.sentBytes) / bytes,
+        source: (sentBytes - before.sentBytes) / bytes,
         up: (up - before.up) / bytes,
         down: (down - before.down) / bytes
       }
@@ -151,14 +163,8 @@ export class DownloadFleet {
   }
 
   /** Returns the progress of all peers as soon as it meets a condition. */
-  async until(what: string, isMet: (all: Download.Progress[]) => boolean): Promise<Download.Progress[]> {
-    const deadline = performance.now() + BOUND_MS
-    for (;;) {
-      const all = await this.progress()
-      if (isMet(all)) return all
-      if (performance.now() > deadline) throw new Error(`timed out waiting until ${what}: ${JSON.stringify(all)}`)
-      await delay(POLL_MS)
-    }
+  until(what: string, isMet: (all: Download.Progress[]) => boolean): Promise<Download.Progress[]> {
+    return poll(what, () => this.progress(), isMet)
   }
 
   async close(): Promise<void> {
