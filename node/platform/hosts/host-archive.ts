@@ -4,6 +4,7 @@
  * checksum identifies a release.
  */
 import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { createReadStream, createWriteStream, existsSync } from 'node:fs'
 import { cp, lstat, mkdir, readdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -179,6 +180,8 @@ async function writeArchive(directory: string, out: string): Promise<void> {
       const header = { name, mtime: FIXED_TIME, mode: status.mode & 0o100 ? 0o755 : 0o644 }
       if (status.isDirectory()) archive.entry({ ...header, type: 'directory' })
       else if (status.isSymbolicLink()) archive.entry({ ...header, type: 'symlink', linkname: await readlink(path) })
+      // Most files are small, and a stream with large buffers for each of them would keep the garbage collector busy.
+      else if (status.size <= CHUNK_BYTES) await once(archive.entry(header, await readFile(path)), 'close')
       else
         await pipeline(
           createReadStream(path, { highWaterMark: CHUNK_BYTES }),
