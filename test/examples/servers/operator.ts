@@ -36,7 +36,7 @@ export async function adopt(site: Site): Promise<void> {
     const data = ['--data', member.data, '--from', `${member.home}/data=data`]
     const service = ['--stop', stop, '--start', 'false', '--disable', 'true', '--enable', 'true']
     await site.upstart(['adopt', name, ...data, ...service], member)
-    await site.until(`${member.name} is ready`, async () => (await site.records())[at]?.serving === true)
+    await site.untilLasting(`${member.name} is ready`, async () => (await site.records())[at]?.serving === true)
   }
   await site.allRun(1)
 }

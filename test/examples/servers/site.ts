@@ -11,6 +11,7 @@ import { chmodSync, cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, w
 import { get, type IncomingMessage } from 'node:http'
 import { join, resolve } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Status } from '../../../node/index.ts'
 import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
@@ -28,6 +29,8 @@ const SHARED_ROOT = '/run/upstart-peer'
 const NOBODY = 65534
 const PEER_PORT = 4001
 const BOUND_MS = 300_000
+/** Each poll of the status costs the peers CPU time. */
+const STATUS_PAUSE_MS = 400
 const execute = promisify(execFile)
 
 export interface Member {
@@ -187,7 +190,7 @@ export class Site {
       this.#supervise(member)
     }
     const isComplete = async () => (await this.status(this.members[0]!))?.peers.length === this.members.length
-    await this.until('the peers know each other', isComplete)
+    await this.untilLasting('the peers know each other', isComplete)
     await this.signed('roster', '--group', 'cluster')
   }
 
@@ -307,9 +310,14 @@ export class Site {
     return until(what, condition, BOUND_MS, explain)
   }
 
+  /** Like `until`, but polls about once a second, which suffices for a state that lasts. */
+  untilLasting(what: string, condition: () => Promise<boolean>): Promise<void> {
+    return this.until(what, async () => (await condition()) || delay(STATUS_PAUSE_MS, false))
+  }
+
   /** Waits until every server runs this version and is ready. @throws Error as soon as the version has failed on a member */
   allRun(version: number): Promise<void> {
-    return this.until(`all run version ${version}`, async () => {
+    return this.untilLasting(`all run version ${version}`, async () => {
       const records = await this.records()
       const failure = records.flatMap((record) => record?.failed ?? []).find((one) => one.version === version)
       if (failure !== undefined) throw new Error(failure.reason)

@@ -57,7 +57,7 @@ export async function abortWrongHook(site: Site, edit: (text: string) => string)
   await site.upstart(['inject', await site.pack('v2', 2, edit)])
   const isHalted = (record: ObjectRecord | undefined) => record?.version === 2 && record.reason.includes('"ready" hook')
   let at = -1
-  await site.until('a member is not ready', async () => {
+  await site.untilLasting('a member is not ready', async () => {
     at = (await site.records()).findIndex(isHalted)
     return at >= 0
   })
@@ -92,7 +92,7 @@ export async function rollOutUnderFaults(site: Site, file: string, version: numb
     site.split(cut, true)
     const isAlone = async () =>
       (await site.status(cut))?.peers.every(({ self, connected }) => self || !connected) === true
-    await site.until('the peer notices the split', isAlone)
+    await site.untilLasting('the peer notices the split', isAlone)
     await untilWritten(site)
     site.split(cut, false)
   }
