@@ -3,6 +3,7 @@
  * and log. It treats the service as ordinary programs do, and exits with EXIT_BAD_GUEST if the service does not behave.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import { flushCompileCache } from 'node:module'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
@@ -68,6 +69,8 @@ service.addEventListener('stopped', ({ detail }) => {
 })
 process.once('SIGTERM', () => void started.then(() => stop(0)))
 await started
+// Node saves compiled code only at a regular exit, and this program is usually killed.
+flushCompileCache()
 
 // A backup reads the store, a line of a log holds a proxy, and a call waits for a version that never comes.
 readFileSync(storeFile(data))
