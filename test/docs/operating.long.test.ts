@@ -17,7 +17,6 @@ describe('the pages on roll-outs and incidents', function () {
 
   beforeEach(async () => {
     fleet = await ContextFleet.create()
-    await symlink(resolve(import.meta.dirname, '../../node_modules'), fleet.path('node_modules'))
   })
   afterEach(() => fleet.close())
 
@@ -118,6 +117,8 @@ describe('the pages on roll-outs and incidents', function () {
     await assertServed(3)
 
     await mkdir(fleet.path('shop/shown'))
+    // Only this directory gets the packages, because `deploy` would otherwise run the compiler, whose findings stop nothing.
+    await symlink(resolve(import.meta.dirname, '../../node_modules'), fleet.path('shop/shown/node_modules'))
     const shown = blocksOf(readPage(INCIDENTS)).find(({ text }) => text.startsWith('// v3/upgrade.ts\n'))!
     await writeFile(fleet.path('shop/shown/upgrade.ts'), shown.text)
     assert.deepEqual((await import(fleet.path('shop/shown/upgrade.ts'))).default.replaces, ['2'])
