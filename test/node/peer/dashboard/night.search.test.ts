@@ -1,0 +1,7 @@
+/** Plays the incidents of a night with a peer of its own for each role. */
+import { defineNight } from './night.ts'
+
+describe('a night of incidents, handled with only the dashboard and the commands', function () {
+  this.timeout(1_200_000)
+  defineNight(6)
+})
