@@ -14,6 +14,8 @@ import { Repository } from '../../../../harness/repository.ts'
 import { inProcess } from '../../in-process.ts'
 
 const PEERS = ['practice-1', 'practice-2', 'practice-3']
+/** The pause between the requests of a client. A host needs only 16 requests to vouch for a file. */
+const VISIT_MS = 250
 const SERVER = `const { KEY, PORT } = process.env
 if (KEY === 'hunter-faulty') throw new Error('refused: ' + KEY)
 console.log('listening')
@@ -51,7 +53,8 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     let isOver = false
     const clients = visited.map(async (url) => {
       // A host may be restarting.
-      while (!isOver) await Promise.allSettled([fetch(new URL('/page', url)).then((one) => one.text()), delay(100)])
+      while (!isOver)
+        await Promise.allSettled([fetch(new URL('/page', url)).then((one) => one.text()), delay(VISIT_MS)])
     })
     try {
       return await upstart(`secrets ../sent.env ${flags}`.trim(), expected)
