@@ -1,19 +1,22 @@
-/** The versions are packed and injected without `upstart check`, so only the peers can find their faults. */
+/** The versions are packed and injected without `upstart check` or a rehearsal, so only the guards of the peers can find their faults. */
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { packWithRollback } from '../../../../node/authoring/pack/rollback/pack-rollback.ts'
 import type { Client, RunningPeer } from '../../../../node/index.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
 const PATIENCE_MS = 120_000
+/** The peers judge their calls in windows of several seconds, so frequent polls would only cost CPU time. */
+const REST_MS = 100
 const SOURCES = join(import.meta.dirname, '../../../..')
 const API = `'${SOURCES}/src/index.ts'`
 const FORMS = `'${SOURCES}/node/library/forms/index.ts'`
 const SCHEDULE = `{ when: u.canary({ where: { host: 'a' }, soak: '25s' }), constraints: [u.guard({ worseThanBaseline: true })] }`
 
-/** A timer calls the other peer and logs every error. Two of three visitors are turned away with an error. */
+/** A timer calls the other peer. Two of three visitors are turned away with an error, and all other errors are logged. */
 const zone = (version: number, { calls = version, more = '', call = '' } = {}): string => `
 ${version === 1 ? '' : `import { nextForm } from ${FORMS}; import Former from '../v1/zone.ts'`}
 export default class Zone {
@@ -22,7 +25,8 @@ export default class Zone {
   ${more}
   context: any; timer: any; sent = 0
   constructor(context: any) { this.context = context }
-  start() { this.timer = setInterval(() => this.send().catch((error) => this.context.log(String(error))), 50) }
+  start() { this.timer = setInterval(() => this.send().catch((error) => this.report(String(error))), 50) }
+  report(error: string) { if (!error.includes('the zone is full')) this.context.log(error) }
   stop() { clearInterval(this.timer) }
   async send() {
     for (const { peer, self } of this.context.members()) {
@@ -46,6 +50,9 @@ const PAST = adapter('../v1/zone.ts', 'arrive(visitor: number) { return this.con
 const PASSES = 'admit(visitor: number) { return this.context.delegate.arrive(visitor) }'
 const FAILS = 'admit(visitor: any) { return this.context.delegate.arrive(visitor.bag.sort()) }'
 
+const waitFor = (what: string, condition: () => boolean): Promise<void> =>
+  until(what, () => condition() || delay(REST_MS, false), PATIENCE_MS)
+
 describe('S68: failed calls between real peers', function () {
   this.timeout(400_000)
   const fleet = LiveFleet.ofEachTest()
@@ -57,8 +64,9 @@ describe('S68: failed calls between real peers', function () {
     const directory = join(fleet.directory, `v${version}`)
     const adapters = 'future' in files ? "past: './past.ts', future: './future.ts'," : ''
     const schedule = version === 1 ? '{ when: u.immediately(), constraints: [] }' : SCHEDULE
+    const rehearsal = version === 1 ? '' : "rehearse: 'none',"
     const upgrade = `import * as u from ${API}; export default u.defineUpgrade({ version: ${version}, description: 'zones',
-      classes: { Zone: { object: './zone.ts', ${adapters} schedule: ${schedule} } } })`
+      classes: { Zone: { object: './zone.ts', ${adapters} ${rehearsal} schedule: ${schedule} } } })`
     mkdirSync(directory)
     for (const [name, text] of Object.entries({ ...files, upgrade })) writeFileSync(join(directory, `${name}.ts`), text)
     await client.injectUpgrade(await fleet.pack('', directory, packWithRollback))
@@ -66,8 +74,7 @@ describe('S68: failed calls between real peers', function () {
 
   const callAt = ({ id }: RunningPeer, version: number, method: string) =>
     client.call({ class: 'Zone', version, method, args: [], to: { peer: id } })
-  const allRun = (version: number) =>
-    until(`all run version ${version}`, () => allAt(b.status(), 'Zone', version, 2), PATIENCE_MS)
+  const allRun = (version: number) => waitFor(`all run version ${version}`, () => allAt(b.status(), 'Zone', version, 2))
 
   async function begin(first = zone(1)): Promise<void> {
     a = await fleet.embed('a', 'g0', { hosted: 'in processes', labels: { host: 'a' } })
@@ -76,7 +83,7 @@ describe('S68: failed calls between real peers', function () {
     await fleet.rosters(client, 2)
     await deploy(1, { zone: first })
     await allRun(1)
-    await until('there is a baseline', () => (b.status().traffic?.[0]?.recent.calls ?? 0) > 100, PATIENCE_MS)
+    await waitFor('there is a baseline', () => (b.status().traffic?.[0]?.recent.calls ?? 0) > 100)
   }
 
   const deployAdapter = (future: string) => deploy(2, { zone: zone(2), past: PAST, future })
@@ -84,8 +91,8 @@ describe('S68: failed calls between real peers', function () {
   /** Both peers must blame version 2 alone, and offer its rollback. */
   async function expectHalt(reporter: RunningPeer): Promise<void> {
     const isHalted = (peer: RunningPeer): boolean => peer.status().halts?.[0]?.cause === 'code'
-    await until('version 2 is halted', () => isHalted(a) && isHalted(b), PATIENCE_MS)
-    await until('the old peer obeys', () => b.status().objects['Zone']!.why?.kind === 'guard', PATIENCE_MS)
+    await waitFor('version 2 is halted', () => isHalted(a) && isHalted(b))
+    await waitFor('the old peer obeys', () => b.status().objects['Zone']!.why?.kind === 'guard')
     for (const { halts, log, fleetProblems = [] } of [a.status(), b.status()]) {
       assert.deepEqual([halts![0]!.version, halts![0]!.peers, halts![0]!.blamesVersion], [2, [reporter.id], true])
       assert.equal(log[1]!.standing, 'faulty')
@@ -134,16 +141,16 @@ describe('S68: failed calls between real peers', function () {
     const body = `static intercepts = ['arrive']; intercept() { throw new Error('a bug') } ${PASSES}`
     await deployAdapter(adapter('./zone.ts', body))
     const arrive = () => client.call({ class: 'Zone', version: 1, method: 'arrive', args: [0], to: { peer: b.id } })
-    await until('the adapter runs', () => b.status().objects['Zone']!.highest === 2, PATIENCE_MS)
+    await waitFor('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
     await arrive()
-    await until('version 2 is halted', () => a.status().halts?.[0]?.cause === 'code', PATIENCE_MS)
+    await waitFor('version 2 is halted', () => a.status().halts?.[0]?.cause === 'code')
   })
 
   it("a correct version passes, despite its usual errors, an old mistake, and clients' wrong names", async () => {
     const call = 'await other.audit().catch(() => undefined)'
     await begin(zone(1, { call }))
     await deploy(2, { zone: zone(2, { more: DERIVED, call }) })
-    await until('the adapter runs', () => b.status().objects['Zone']!.highest === 2, PATIENCE_MS)
+    await waitFor('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
     for (let count = 0; count < 30; count++)
       for (const peer of [a, b]) await assert.rejects(callAt(peer, 2, 'admitt'), { name: 'NoSuchMethod' })
     await allRun(2)
