@@ -201,6 +201,12 @@ let sessionNiceness = NICENESS
 const stopped = new AbortController()
 const respond = (outcome: FromRehearsal): void => void process.send!(outcome)
 
+/** Adds the modules that were loaded on demand to the cache, before the daemon gets the outcome and kills this process. */
+function finish(outcome: Outcome): void {
+  flushCompileCache()
+  respond(outcome)
+}
+
 process.on('message', (message: ToRehearsal) => {
   if (message === 'stop') return stopped.abort()
   if (message === 'starved') {
@@ -212,10 +218,10 @@ process.on('message', (message: ToRehearsal) => {
     awaitedReplies.get(message.id)?.(message.reply)
     return void awaitedReplies.delete(message.id)
   }
-  const fail = (error: unknown): void => respond({ error: errorMessage(error) })
-  if ('reversal' in message) return void reverse(message).then((reversed) => respond({ reversed }), fail)
+  const fail = (error: unknown): void => finish({ error: errorMessage(error) })
+  if ('reversal' in message) return void reverse(message).then((reversed) => finish({ reversed }), fail)
   const outcome = 'database' in message ? rehearseShared(message, stopped.signal) : rehearse(message, stopped.signal)
-  outcome.then((report) => respond({ report }), fail)
+  outcome.then((report) => finish({ report }), fail)
 })
 // The daemon has died. The processes of the rehearsed versions exit together with this process.
 process.on('disconnect', () => process.exit(1))
