@@ -57,6 +57,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
    * @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, otherwise 'compiled' in `directory`
    */
   compiledDirectory?: string
+  /** Whether another host keeps that cache up to date, so that this one only has to fill an empty cache. @default false */
+  isCacheBorrowed?: boolean
   /** The host of a rehearsal uses these seals of the peer (`code-seals.ts`). @default the host keeps seals in `directory` */
   borrowedSeals?: string
   /** The loopback port for the Node inspector, when a single object is hosted. For development only. @default none */

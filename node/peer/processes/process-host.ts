@@ -605,7 +605,8 @@ export class ProcessHost implements ServerHost {
     // After a restart, objects do not wait for a cache that an earlier daemon has filled. Other processes still refresh it, because
     // the sources in a checkout can change without a new release.
     const isUrgent = role[0] === 'object' || role[0] === 'server'
-    if (!isUrgent || !existsSync(this.#compiledMark(program)))
+    const mayRefresh = !isUrgent && settings.isCacheBorrowed !== true
+    if (mayRefresh || !existsSync(this.#compiledMark(program)))
       await cached(this.#compiled, program, (one) => this.#compile(one))
     const { reach, temporary } = await this.#prepareSandbox(places, settings).catch((cause: unknown) => {
       if (!isSystemError(cause)) throw cause

@@ -157,6 +157,7 @@ function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }
       allowed: hosted.host.context.allowed ?? [],
       codeDirectories: [join(data, 'bundles')],
       compiledDirectory: compiledIn(hostDirectory),
+      isCacheBorrowed: true,
       borrowedSeals: sealsIn(hostDirectory),
       maxResidentBytes: options.memoryLimitMib * MIB,
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
