@@ -196,10 +196,9 @@ class Row {
   }
 
   /** Follows remedies until every peer runs the newest version. Each state may take one remedy. */
-  async leave(): Promise<void> {
+  async leave(page: (status: Status) => string): Promise<void> {
     const fleet = this.#fleet
     const service = this.#service
-    const page = await loadPageText()
     const actions = ['proceed', 'replace'] as const
     const isStuck = (status = fleet.status()) =>
       status.continuesByItself === false && findOption(status, actions) !== undefined
@@ -249,13 +248,17 @@ export function describeStates(service: Service, rows: readonly State[][]): void
   describe(`the remedies for ${service.kind}`, function () {
     this.timeout(900_000)
     const fleet = new StuckFleet()
+    let page: (status: Status) => string
+    before(async () => {
+      page = await loadPageText()
+    })
     for (const states of rows.filter((one) => canOccur(service, one)))
       it(`lead out of: ${states.join(' + ')}`, async function () {
         const needsSandbox = isHttp(service) && states.includes('halted by a rehearsal')
         if (needsSandbox && (await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
         const row = new Row(fleet, service, states)
         await row.enter()
-        await row.leave()
+        await row.leave(page)
         await row.checkRollback()
       })
   })
