@@ -3,9 +3,11 @@
 import { execFile } from 'node:child_process'
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { until as poll } from '../../../test/harness/fleet.ts'
+import { inProcess } from '../../../test/node/cli/in-process.ts'
 
 /** The context in which commands run. */
 export interface Place {
@@ -21,8 +23,21 @@ export interface Place {
 /** An expiry date far in the future, so that tests can still use the fixtures in later years. */
 export const FAR = ['--expires', '2090-01-01T00:00:00Z']
 const BOUND_MS = 120_000
+/** `poll` pauses for a multiple of the time that a poll took, so this gives about one and a half polls a second. */
+const POLL_MS = 50
+export const CHECKOUT: string = join(import.meta.dirname, '../../..')
 
 export const until = (what: string, condition: () => Promise<boolean>): Promise<void> => poll(what, condition, BOUND_MS)
+
+/** Waits for a state that lasts once it is reached. It polls rarely, because a poll costs more CPU time than idle peers do. */
+export function untilLasting(
+  what: string,
+  condition: () => Promise<boolean>,
+  explain?: () => unknown,
+  boundMs: number = BOUND_MS
+): Promise<void> {
+  return poll(what, async () => (await condition()) || (await delay(POLL_MS, false)), boundMs, explain)
+}
 
 const environmentOf = ({ environment }: Place) => ({
   ...process.env,
@@ -42,6 +57,20 @@ export async function upstart(place: Place, ...args: string[]): Promise<any> {
     }
   )
   return JSON.parse(stdout)
+}
+
+/** Like `upstart`, but runs the checkout's command in this process, which saves up to a second of CPU time. Calls must not overlap. */
+export async function upstartInProcess({ directory, environment }: Place, ...args: string[]): Promise<any> {
+  const before = { ...process.env }
+  Object.assign(process.env, environment)
+  try {
+    const { code, out, error } = await inProcess(directory, [...args, '--json'], 'upstart')
+    if (code !== 0) throw Object.assign(new Error(`upstart ${args.join(' ')}: ${error}${out}`), { code })
+    return JSON.parse(out)
+  } finally {
+    for (const name of Object.keys(environment)) delete process.env[name]
+    Object.assign(process.env, before)
+  }
 }
 
 const daemon = ({ release }: Place) => join(release, 'node/bin/upstart-peer.js')

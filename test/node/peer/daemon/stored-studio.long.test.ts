@@ -9,7 +9,7 @@ import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readEntry } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
-import { until } from '../../../rigs/release-fixtures/programs.ts'
+import { untilLasting } from '../../../rigs/release-fixtures/programs.ts'
 import { listPictures, STUDIO_VERSIONS, Studio, type StudioHost } from '../../../rigs/release-fixtures/studio.ts'
 
 const FINISHED_RUN = 2
@@ -43,7 +43,7 @@ for (const name of releasesSince('0.6.0-5b01b704'))
     }
 
     const untilJobsRun = (host: StudioHost, edition: string): Promise<void> =>
-      until(`the worker of the ${edition} edition runs on ${host}`, async () =>
+      untilLasting(`the worker of the ${edition} edition runs on ${host}`, async () =>
         (await studio.ask(host, 'Gallery', 'store/jobs'))!.endsWith(edition)
       )
 
@@ -80,8 +80,8 @@ for (const name of releasesSince('0.6.0-5b01b704'))
           .sort()
           .join(' ')
       }
-      await until('both workers run on a', async () => (await listRunning('a')) === 'clock@6 jobs@6')
-      await until('one worker runs on b', async () => (await listRunning('b')) === 'jobs@1')
+      await untilLasting('both workers run on a', async () => (await listRunning('a')) === 'clock@6 jobs@6')
+      await untilLasting('one worker runs on b', async () => (await listRunning('b')) === 'jobs@1')
       assert.equal(await studio.ask('b', 'Gallery', 'store/clock'), undefined)
     })
 
@@ -107,7 +107,10 @@ for (const name of releasesSince('0.6.0-5b01b704'))
       await studio.untilEdition('Diary', 'first', 'b')
       assert.equal(await studio.ask('b', 'Diary', 'entries'), 'first on b')
       const listGivenUp = () => readAll('b/previous/Diary/*-given-up-*/files/object/store/entries')
-      await until('b has set its newer data aside', async () => listGivenUp().join() === 'first on b\nsecond on b')
+      await untilLasting(
+        'b has set its newer data aside',
+        async () => listGivenUp().join() === 'first on b\nsecond on b'
+      )
     })
 
     it('U36: installs the release that refers to the files of the previous one', async () => {
