@@ -1,7 +1,7 @@
 /** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze` recorded (SPEC J3). */
 
 import assert from 'node:assert/strict'
-import { spawnSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { tmpdir } from 'node:os'
@@ -151,6 +151,14 @@ export class FrozenRelease {
   /** Returns the path of a file that the release stored, or that a test adds. */
   file(name: string): string {
     return join(this.old.directory, name)
+  }
+
+  /** Returns a new copy of a stored directory, which is much cheaper than unpacking the archive again. */
+  copyOf(name: string): string {
+    const copy = mkdtempSync(join(this.#unpacked, 'copy-'))
+    // Unlike `cpSync`, this keeps hard links.
+    execFileSync('cp', ['-a', `${this.file(name)}/.`, copy])
+    return copy
   }
 
   /** Returns the release's recorded output for the first `upstart` command that begins with these words. */

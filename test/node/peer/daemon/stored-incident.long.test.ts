@@ -6,9 +6,10 @@ import { join } from 'node:path'
 import type { Client, Status } from '../../../../node/index.ts'
 import { TURN_FILES } from '../../../../node/peer/store/data-directory.ts'
 import { readBootIdentity } from '../../../../node/platform/hosts/turn-files.ts'
-import { LiveFleet, until } from '../../../harness/fleet.ts'
+import { LiveFleet } from '../../../harness/fleet.ts'
 import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import { JOURNAL_ENTRY, startJournal } from '../../../rigs/release-fixtures/journal.ts'
+import { untilLasting } from '../../../rigs/release-fixtures/programs.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { ask } from '../../platform/rehearsal/daemon/site.ts'
 
@@ -19,19 +20,21 @@ for (const name of releasesSince('0.3.0-300431a7'))
     this.timeout(300_000)
     const hasFindingIds = releasesSince('0.4.0-538c682e').includes(name)
     let release: FrozenRelease
+    let directory: string
     let fleet: LiveFleet
     let client: Client
-    const file = (...path: string[]): string => join(release.file('journal'), ...path)
+    const file = (...path: string[]): string => join(directory, ...path)
     const read = (...path: string[]): any => JSON.parse(readFileSync(file(...path), 'utf8'))
 
-    beforeEach(() => {
+    before(() => {
       release = new FrozenRelease(name, ['journal'])
+    })
+    beforeEach(() => {
+      directory = release.copyOf('journal')
       fleet = LiveFleet.in(file())
     })
-    afterEach(async () => {
-      await fleet.close()
-      release.remove()
-    })
+    afterEach(() => fleet.close())
+    after(() => release.remove())
 
     async function run(line: string, expected = 0): Promise<any> {
       const at = line.includes('--data') ? [] : ['--root', 'root.json', '--peer', fleet.bootstrap[0]!]
@@ -41,10 +44,9 @@ for (const name of releasesSince('0.3.0-300431a7'))
     }
 
     const reaches = (what: string, holds: (status: Status) => boolean) =>
-      until(
+      untilLasting(
         what,
         async () => holds(await client.status()),
-        120_000,
         async () => (await client.status()).peers
       )
 
@@ -130,7 +132,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       // The problem that the earlier release saw begin is the one that ends now.
       const { id } = events.find(({ event, version }: any) => event === 'began' && version === 2)
       const ofHalt = async () => (await client.history()).events!.flatMap((one) => (one.id === id ? [one.event] : []))
-      await until('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', 120_000, ofHalt)
+      await untilLasting('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', ofHalt)
       const seen = await ofHalt()
       // Between a retry and the new finding, the peer may see the problem end.
       assert.match(seen.join(), needsRetry ? /^began,ended(,began,ended)?$/ : /^began,ended$/)

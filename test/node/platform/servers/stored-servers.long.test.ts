@@ -15,18 +15,20 @@ for (const name of releasesSince('0.2.0-b996f7db'))
   describe(`the server that release ${name} stored (SPEC J3, D7; real peers)`, function () {
     this.timeout(240_000)
     let release: FrozenRelease
+    let directory: string
     let daemons: Daemons
-    const file = (path: string): string => join(release.file('ledger'), path)
+    const file = (path: string): string => join(directory, path)
     const ask = (added?: string) => askLedger(file(LEDGER_DATA), added)
 
-    beforeEach(() => {
+    before(() => {
       release = new FrozenRelease(name, ['ledger'])
+    })
+    beforeEach(() => {
+      directory = release.copyOf('ledger')
       daemons = new Daemons(file('.'), '.upstart/root.json')
     })
-    afterEach(async () => {
-      await daemons.end('SIGTERM')
-      release.remove()
-    })
+    afterEach(() => daemons.end('SIGTERM'))
+    after(() => release.remove())
 
     /** Runs the current `upstart`. Only the context file provides the root, the ticket, the keys and the peer's address. */
     async function run(...args: string[]): Promise<any> {
