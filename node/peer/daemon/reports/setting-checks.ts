@@ -281,7 +281,7 @@ export function ticketProblem(
       'repair',
       when,
       step('create a new ticket', upstart`admit ${core.id}`),
-      step('save it at that path. The peer reloads the file when it changes', null, ITS_HOST)
+      step('save it as the ticket file. The peer reloads the file when it changes', null, ITS_HOST)
     )
   const bad = (cause: string) => ({ grade: 'bad' as const, cause, ...withFix([admit(null)]) })
   if (now >= own.expires)

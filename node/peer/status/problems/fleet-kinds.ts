@@ -50,10 +50,13 @@ const findAddressProblem = ({ problems }: Known): SettingProblem | undefined =>
   problems.find(({ grade, value }) => grade === 'bad' && /^\/ip[46]\/[^/]+\/tcp\/\d+$/.test(value))
 
 /** Returns the remedy for the queried peer's own ticket, if other peers have a reason to ignore that ticket. */
-const adviseOnTicket = ({ problems }: Known): Remedy | undefined =>
-  problems.find(({ grade, fault }) => grade === 'bad' && fault?.fields?.['isTicket'] === true)?.remedy
+function adviseOnTicket(status: Known): Remedy | undefined {
+  if (status.ticket?.isGood !== false) return undefined
+  const remedy = status.problems.find(({ fault }) => fault?.fields?.['isTicket'] === true)?.remedy
+  return remedy && placeOn(remedy, hostOf(status, status.peer))
+}
 
-/** If the queried peer reaches none of several peers, or has lost its own ticket or address, then it is more likely cut off itself. */
+/** The queried peer is more likely cut off itself if its ticket is not accepted, its address is lost, or it reaches none of several peers. */
 function isCutOff({ status, peers }: Description<Facts>): boolean {
   if (adviseOnTicket(status) !== undefined) return true
   const others = otherPeers(status)

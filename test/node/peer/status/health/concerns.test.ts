@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { healthOf } from '../../../../../node/peer/status/health/fleet-health.ts'
 import { verdictOf } from '../../../../../node/peer/status/health/headline.ts'
 import type { Concern, PeerStatus, Status } from '../../../../../node/peer/status/report/status.ts'
-import { advise, withFix } from '../../../../../src/remedy.ts'
+import { advise, ITS_HOST, withFix } from '../../../../../src/remedy.ts'
 import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import { assessed, FakeFleet } from '../../../cli/fake-fleet.ts'
 
@@ -62,9 +62,13 @@ describe('concerns', () => {
   it('a peer whose own ticket is not accepted advises renewing it, and never replacing the hosts that ignore it', () => {
     const [self, other] = status.peers as [PeerStatus, PeerStatus]
     const fault = { kind: 'setting', fields: { isTicket: true } }
-    const renewal = withFix(advise('repair', 'renew the tickets'))
+    const renewal = withFix(advise('repair', 'renew the ticket', null, ITS_HOST))
+    status.ticket = { number: 1, expires: status.at, isGood: false }
     status.problems = [{ source: 'ticket', value: '', grade: 'bad', cause: '', since: status.at, fault, ...renewal }]
-    const isolation = { kind: 'isolated', fix: 'renew the tickets' }
+    const isolation = {
+      kind: 'isolated',
+      remedy: [{ steps: [{ text: 'renew the ticket', place: { peer: self.peer } }] }]
+    }
     const members = [self.peer, other.peer]
     status.upMs = 120_000
     status.rosters = [{ group: self.group!, number: 1, members, disputed: false, excluded: [] }]
@@ -75,6 +79,10 @@ describe('concerns', () => {
     status.peers = [self, other, { ...other, peer: 'third', missed: true }, { ...other, peer: 'fourth', missed: true }]
     assert.partialDeepStrictEqual(concerns(), [{ ...isolation, peers: ['third', 'fourth'] }])
     assert.doesNotMatch(concerns()[0]!.text, /any of/)
+
+    // If the ticket is good as far as the peer knows, the fault may lie with the peer that refuses it.
+    status.ticket.isGood = true
+    assert.equal(concerns()[0]!.kind, 'peer')
   })
 
   const SICK: readonly [what: string, change: (peer: PeerStatus, record: Record) => void, cause: RegExp][] = [
