@@ -53,7 +53,8 @@ export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,
   boundMs = 30_000,
-  explain: () => unknown = () => ''
+  explain: () => unknown = () => '',
+  leastPauseMs = LEAST_PAUSE_MS
 ): Promise<void> {
   const end = performance.now() + boundMs
   for (;;) {
@@ -61,10 +62,18 @@ export async function until(
     if (await condition()) return
     const now = performance.now()
     if (now > end) throw new Error(`${what}: not within ${boundMs} ms. ${JSON.stringify(await explain())}`)
-    const pauseMs = Math.min(Math.max(LEAST_PAUSE_MS, PAUSE_FOR_POLL * (now - begun)), MOST_PAUSE_MS)
+    const pauseMs = Math.min(Math.max(leastPauseMs, PAUSE_FOR_POLL * (now - begun)), MOST_PAUSE_MS)
     await new Promise((resolve) => setTimeout(resolve, pauseMs))
   }
 }
+
+/** Waits for a state that lasts once it is reached. It polls rarely, because a poll costs more CPU time than idle peers do. */
+export const untilLasting = (
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+  boundMs = 120_000,
+  explain?: () => unknown
+): Promise<void> => until(what, condition, boundMs, explain, MOST_PAUSE_MS)
 
 /**
  * Asserts that a call is refused as Unavailable until its deadline. On a busy machine the deadline may interrupt an attempt,

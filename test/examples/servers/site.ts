@@ -11,13 +11,12 @@ import { chmodSync, cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, w
 import { get, type IncomingMessage } from 'node:http'
 import { join, resolve } from 'node:path'
 import { json } from 'node:stream/consumers'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Status } from '../../../node/index.ts'
 import { trySandbox } from '../../../node/peer/processes/sandbox.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/version-vector.ts'
 import { type Daemon, Daemons } from '../../harness/daemons.ts'
-import { until } from '../../harness/fleet.ts'
+import { until, untilLasting } from '../../harness/fleet.ts'
 import { type Host, HostNetwork } from '../../harness/host-network.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { Worker } from '../../harness/worker.ts'
@@ -29,8 +28,6 @@ const SHARED_ROOT = '/run/upstart-peer'
 const NOBODY = 65534
 const PEER_PORT = 4001
 const BOUND_MS = 300_000
-/** Each poll of the status costs the peers CPU time. */
-const STATUS_PAUSE_MS = 400
 const execute = promisify(execFile)
 
 export interface Member {
@@ -302,17 +299,15 @@ export class Site {
   }
 
   until(what: string, condition: () => boolean | Promise<boolean>, detail: () => unknown = () => ''): Promise<void> {
-    const explain = async () => [
-      detail(),
-      await this.records(),
-      this.members.map(({ daemon }) => daemon?.stderr.slice(-8))
-    ]
-    return until(what, condition, BOUND_MS, explain)
+    return until(what, condition, BOUND_MS, async () => [detail(), ...(await this.#describe())])
   }
 
-  /** Like `until`, but polls about once a second, which suffices for a state that lasts. */
   untilLasting(what: string, condition: () => Promise<boolean>): Promise<void> {
-    return this.until(what, async () => (await condition()) || delay(STATUS_PAUSE_MS, false))
+    return untilLasting(what, condition, BOUND_MS, () => this.#describe())
+  }
+
+  async #describe(): Promise<unknown[]> {
+    return [await this.records(), this.members.map(({ daemon }) => daemon?.stderr.slice(-8))]
   }
 
   /** Waits until every server runs this version and is ready. @throws Error as soon as the version has failed on a member */

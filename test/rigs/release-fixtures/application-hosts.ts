@@ -5,10 +5,11 @@ import { join } from 'node:path'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { type Client, createClient } from '../../../node/client.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
+import { untilLasting } from '../../../test/harness/fleet.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { Repository } from '../../../test/harness/repository.ts'
 import { inProcess } from '../../../test/node/cli/in-process.ts'
-import { CHECKOUT, launchPeer, type Place, untilLasting, upstart, upstartInProcess } from './programs.ts'
+import { CHECKOUT, launchPeer, type Place, upstart, upstartInProcess } from './programs.ts'
 
 const INSTALL_MS = 240_000
 const WAITS_FOR_OPERATOR = 5
@@ -130,7 +131,7 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     const ask = () => this.ask(name, service, path).catch(String)
     const describe = async () => [await ask(), this.#hosts.get(name)!.daemon.stderr.slice(-10)]
     const what = `/${path} of ${service} is "${expected}" on ${name}`
-    await untilLasting(what, async () => (await ask()) === expected, describe, INSTALL_MS)
+    await untilLasting(what, async () => (await ask()) === expected, INSTALL_MS, describe)
   }
 
   async untilEdition(service: Service, edition: string, ...names: Host[]): Promise<void> {

@@ -3,7 +3,6 @@
 import { execFile } from 'node:child_process'
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { until as poll } from '../../../test/harness/fleet.ts'
@@ -23,21 +22,9 @@ export interface Place {
 /** An expiry date far in the future, so that tests can still use the fixtures in later years. */
 export const FAR = ['--expires', '2090-01-01T00:00:00Z']
 const BOUND_MS = 120_000
-/** `poll` pauses for a multiple of the time that a poll took, so this gives about one and a half polls a second. */
-const POLL_MS = 50
 export const CHECKOUT: string = join(import.meta.dirname, '../../..')
 
 export const until = (what: string, condition: () => Promise<boolean>): Promise<void> => poll(what, condition, BOUND_MS)
-
-/** Waits for a state that lasts once it is reached. It polls rarely, because a poll costs more CPU time than idle peers do. */
-export function untilLasting(
-  what: string,
-  condition: () => Promise<boolean>,
-  explain?: () => unknown,
-  boundMs: number = BOUND_MS
-): Promise<void> {
-  return poll(what, async () => (await condition()) || (await delay(POLL_MS, false)), boundMs, explain)
-}
 
 const environmentOf = ({ environment }: Place) => ({
   ...process.env,

@@ -2,15 +2,11 @@
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { packWithRollback } from '../../../../node/authoring/pack/rollback/pack-rollback.ts'
 import type { Client, RunningPeer } from '../../../../node/index.ts'
-import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
+import { allAt, LiveFleet, untilLasting } from '../../../harness/fleet.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
-const PATIENCE_MS = 120_000
-/** The peers judge their calls in windows of several seconds, so frequent polls would only cost CPU time. */
-const REST_MS = 100
 const SOURCES = join(import.meta.dirname, '../../../..')
 const API = `'${SOURCES}/src/index.ts'`
 const FORMS = `'${SOURCES}/node/library/forms/index.ts'`
@@ -50,9 +46,6 @@ const PAST = adapter('../v1/zone.ts', 'arrive(visitor: number) { return this.con
 const PASSES = 'admit(visitor: number) { return this.context.delegate.arrive(visitor) }'
 const FAILS = 'admit(visitor: any) { return this.context.delegate.arrive(visitor.bag.sort()) }'
 
-const waitFor = (what: string, condition: () => boolean): Promise<void> =>
-  until(what, () => condition() || delay(REST_MS, false), PATIENCE_MS)
-
 describe('S68: failed calls between real peers', function () {
   this.timeout(400_000)
   const fleet = LiveFleet.ofEachTest()
@@ -74,7 +67,8 @@ describe('S68: failed calls between real peers', function () {
 
   const callAt = ({ id }: RunningPeer, version: number, method: string) =>
     client.call({ class: 'Zone', version, method, args: [], to: { peer: id } })
-  const allRun = (version: number) => waitFor(`all run version ${version}`, () => allAt(b.status(), 'Zone', version, 2))
+  const allRun = (version: number) =>
+    untilLasting(`all run version ${version}`, () => allAt(b.status(), 'Zone', version, 2))
 
   async function begin(first = zone(1)): Promise<void> {
     a = await fleet.embed('a', 'g0', { hosted: 'in processes', labels: { host: 'a' } })
@@ -83,7 +77,7 @@ describe('S68: failed calls between real peers', function () {
     await fleet.rosters(client, 2)
     await deploy(1, { zone: first })
     await allRun(1)
-    await waitFor('there is a baseline', () => (b.status().traffic?.[0]?.recent.calls ?? 0) > 100)
+    await untilLasting('there is a baseline', () => (b.status().traffic?.[0]?.recent.calls ?? 0) > 100)
   }
 
   const deployAdapter = (future: string) => deploy(2, { zone: zone(2), past: PAST, future })
@@ -91,8 +85,8 @@ describe('S68: failed calls between real peers', function () {
   /** Both peers must blame version 2 alone, and offer its rollback. */
   async function expectHalt(reporter: RunningPeer): Promise<void> {
     const isHalted = (peer: RunningPeer): boolean => peer.status().halts?.[0]?.cause === 'code'
-    await waitFor('version 2 is halted', () => isHalted(a) && isHalted(b))
-    await waitFor('the old peer obeys', () => b.status().objects['Zone']!.why?.kind === 'guard')
+    await untilLasting('version 2 is halted', () => isHalted(a) && isHalted(b))
+    await untilLasting('the old peer obeys', () => b.status().objects['Zone']!.why?.kind === 'guard')
     for (const { halts, log, fleetProblems = [] } of [a.status(), b.status()]) {
       assert.deepEqual([halts![0]!.version, halts![0]!.peers, halts![0]!.blamesVersion], [2, [reporter.id], true])
       assert.equal(log[1]!.standing, 'faulty')
@@ -141,16 +135,16 @@ describe('S68: failed calls between real peers', function () {
     const body = `static intercepts = ['arrive']; intercept() { throw new Error('a bug') } ${PASSES}`
     await deployAdapter(adapter('./zone.ts', body))
     const arrive = () => client.call({ class: 'Zone', version: 1, method: 'arrive', args: [0], to: { peer: b.id } })
-    await waitFor('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
+    await untilLasting('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
     await arrive()
-    await waitFor('version 2 is halted', () => a.status().halts?.[0]?.cause === 'code')
+    await untilLasting('version 2 is halted', () => a.status().halts?.[0]?.cause === 'code')
   })
 
   it("a correct version passes, despite its usual errors, an old mistake, and clients' wrong names", async () => {
     const call = 'await other.audit().catch(() => undefined)'
     await begin(zone(1, { call }))
     await deploy(2, { zone: zone(2, { more: DERIVED, call }) })
-    await waitFor('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
+    await untilLasting('the adapter runs', () => b.status().objects['Zone']!.highest === 2)
     for (let count = 0; count < 30; count++)
       for (const peer of [a, b]) await assert.rejects(callAt(peer, 2, 'admitt'), { name: 'NoSuchMethod' })
     await allRun(2)

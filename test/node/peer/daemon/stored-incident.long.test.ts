@@ -6,10 +6,9 @@ import { join } from 'node:path'
 import type { Client, Status } from '../../../../node/index.ts'
 import { TURN_FILES } from '../../../../node/peer/store/data-directory.ts'
 import { readBootIdentity } from '../../../../node/platform/hosts/turn-files.ts'
-import { LiveFleet } from '../../../harness/fleet.ts'
+import { LiveFleet, untilLasting } from '../../../harness/fleet.ts'
 import { FrozenRelease, releasesSince } from '../../../harness/frozen-release.ts'
 import { JOURNAL_ENTRY, startJournal } from '../../../rigs/release-fixtures/journal.ts'
-import { untilLasting } from '../../../rigs/release-fixtures/programs.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { ask } from '../../platform/rehearsal/daemon/site.ts'
 
@@ -47,6 +46,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       untilLasting(
         what,
         async () => holds(await client.status()),
+        120_000,
         async () => (await client.status()).peers
       )
 
@@ -132,7 +132,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       // The problem that the earlier release saw begin is the one that ends now.
       const { id } = events.find(({ event, version }: any) => event === 'began' && version === 2)
       const ofHalt = async () => (await client.history()).events!.flatMap((one) => (one.id === id ? [one.event] : []))
-      await untilLasting('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', ofHalt)
+      await untilLasting('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', 120_000, ofHalt)
       const seen = await ofHalt()
       // Between a retry and the new finding, the peer may see the problem end.
       assert.match(seen.join(), needsRetry ? /^began,ended(,began,ended)?$/ : /^began,ended$/)

@@ -8,8 +8,8 @@ import { createHash } from 'node:crypto'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readEntry } from '../../../../node/peer/bundles/upgrade-file.ts'
+import { untilLasting } from '../../../harness/fleet.ts'
 import { FrozenRelease, PROGRAMS, releasesSince } from '../../../harness/frozen-release.ts'
-import { untilLasting } from '../../../rigs/release-fixtures/programs.ts'
 import { listPictures, STUDIO_VERSIONS, Studio, type StudioHost } from '../../../rigs/release-fixtures/studio.ts'
 
 const FINISHED_RUN = 2

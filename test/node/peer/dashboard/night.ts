@@ -8,21 +8,18 @@ import { spawnSync } from 'node:child_process'
 import { mkdir, mkdtemp, readFile, rm, statfs, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { Browser, Page } from 'playwright-core'
 import { createClient } from '../../../../node/index.ts'
 import { shell } from '../../../docs/pages.ts'
 import { assertFiring, hasPromtool } from '../../../harness/alerts.ts'
 import { openBrowser } from '../../../harness/browser.ts'
 import { type DaemonInit, Daemons } from '../../../harness/daemons.ts'
-import { until } from '../../../harness/fleet.ts'
+import { untilLasting } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { inProcess } from '../../cli/in-process.ts'
 
 const PROGRAMS = resolve(import.meta.dirname, '../../../../node_modules/.bin')
 const BOUND_MS = 120_000
-/** The peers report once a second, so reading the dashboard much more often would only cost CPU time. */
-const REST_MS = 100
 
 /** This class leaks 16 MiB on every call of `get`. */
 const LEAKING = `import { nextForm } from 'upstart-peer/forms'
@@ -67,9 +64,9 @@ export function defineNight(count: number): void {
     let text = ''
     const isShown = async () => {
       text = await read()
-      return patterns.every((one) => one.test(text)) || (await delay(REST_MS, false))
+      return patterns.every((one) => one.test(text))
     }
-    await until(patterns.join(' and '), isShown, BOUND_MS, () => text)
+    await untilLasting(patterns.join(' and '), isShown, BOUND_MS, () => text)
     return text
   }
   const showsAllWell = (peers: number, version: number): Promise<string> =>
