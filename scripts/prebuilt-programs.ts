@@ -41,8 +41,8 @@ const CLIENT = [
   '@libp2p/peer-id',
   '@libp2p/ping',
   '@libp2p/tcp',
-  '@chainsafe/libp2p-noise',
-  '@chainsafe/libp2p-yamux',
+  '@libp2p/noise',
+  '@libp2p/yamux',
   '@multiformats/multiaddr'
 ]
 const AUTHORING = ['commander', 'yaml', 'smol-toml', 'semver', 'tar-stream', 'it-pipe', 'fast-check', '@babel/parser']

@@ -1,12 +1,12 @@
 /** The program: a libp2p node that serves `/chat/N.0.0` to anybody, for each version of the class that its peer serves. */
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import { identify } from '@libp2p/identify'
 import type { Stream, StreamHandler } from '@libp2p/interface'
+import { noise } from '@libp2p/noise'
 import { tcp } from '@libp2p/tcp'
+import { yamux } from '@libp2p/yamux'
 import { createLibp2p } from 'libp2p'
 import { upstart } from 'upstart-peer/libp2p'
 import { functionsOf } from './functions.ts'

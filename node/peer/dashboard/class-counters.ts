@@ -25,7 +25,7 @@ export class ClassCounters {
     )
     if (all.length === 0) return ''
     // This import is cheap, because the peer's own metrics have already loaded the library.
-    const { Counter, Registry } = await import('prom-client')
+    const { Counter, Registry } = await import('@prometheus-io/client')
     const registry = new Registry()
     for (const [name, some] of Map.groupBy(all, (one) => one.name)) {
       // Different versions of a class may use different labels for the same counter.

@@ -1,5 +1,5 @@
 /** Exports the status of the peer as Prometheus metrics. */
-import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
+import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from '@prometheus-io/client'
 import { isPlacedElsewhere } from '../../../src/wait-kinds.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../status/report/served-counts.ts'
 import type { Status, VersionHealth } from '../status/report/status.ts'
@@ -282,7 +282,7 @@ export const FIGURES: readonly Figure[] = [
 ]
 
 /**
- * A histogram that takes precomputed bucket counts. It is needed because the prom-client histogram accepts only individual
+ * A histogram that takes precomputed bucket counts. It is needed because the library's histogram accepts only individual
  * observations.
  */
 class CountedHistogram {
@@ -309,11 +309,12 @@ class CountedHistogram {
 
 export class Metrics {
   readonly #registry = new Registry()
-  readonly #figures: { read: Figure['read']; metric: Counter | Gauge | CountedHistogram }[]
+  readonly #figures: { read: Figure['read']; metric: Counter<string> | Gauge<string> | CountedHistogram }[]
 
   constructor() {
-    // Sampling the event loop more often than every 50 ms would waste CPU time on an idle peer.
-    collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: 50 })
+    // Sampling the event loop as often as the library does by default would waste CPU time on an idle peer.
+    const sampling = { eventLoopMonitoringPrecision: 50, eventLoopUtilizationTimeout: 1_000 }
+    collectDefaultMetrics({ register: this.#registry, ...sampling })
     this.#figures = FIGURES.map(({ name, help, labels: labelNames, isHistogram, read }) => {
       if (isHistogram) return { read, metric: new CountedHistogram(name, help, this.#registry) }
       const options = { name, help, labelNames, registers: [this.#registry] }

@@ -1,13 +1,12 @@
 /**
- * Patches the libp2p of our own node to make fewer system calls. By default the muxer,
- * the encryption layer and the socket write each fragment separately, and every received frame triggers a window update. That
- * overhead dominates the cost of small calls.
+ * Patches the libp2p of our own node to make fewer system calls. By default the muxer, the encryption layer and the socket write
+ * each fragment separately. That overhead dominates the cost of small calls.
  */
 
 import type { Socket } from 'node:net'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
 import type { Connection, MessageStream, MultiaddrConnection, Stream } from '@libp2p/interface'
+import { noise } from '@libp2p/noise'
+import { yamux } from '@libp2p/yamux'
 import { repeat } from '../../base/os/repeating.ts'
 import { NEGOTIATION_TIMEOUT_MS, StreamWire } from './stream-wire.ts'
 import { WIDE_WINDOW_BYTES, WIRE_WINDOW_BYTES, type Wire } from './wire.ts'
@@ -28,7 +27,6 @@ export class TunedWire extends StreamWire {
     super(stream, connection, 2 * WIRE_WINDOW_BYTES)
     this.#stream = stream
     this.#connection = connection
-    updateWindowByHalves(stream)
   }
 
   get isSuperseded(): boolean {
@@ -44,15 +42,22 @@ export class TunedWire extends StreamWire {
   }
 
   widen(): void {
-    const updates = this.#stream as unknown as WindowUpdates
-    if (updates.recvWindow === WIDE_WINDOW_BYTES) return
+    const window = this.#stream as unknown as ReceiveWindow
+    if (window.recvWindow === WIDE_WINDOW_BYTES) return
     this.#stream.maxReadBufferLength = WIDE_WINDOW_BYTES + WIRE_WINDOW_BYTES
-    updates.maxStreamWindowSize = WIDE_WINDOW_BYTES
-    updates.recvWindow = WIDE_WINDOW_BYTES
+    window.maxStreamWindowSize = WIDE_WINDOW_BYTES
+    window.recvWindow = WIDE_WINDOW_BYTES
+    // The sender may fill the whole window with one frame, and the muxer would close the connection for a frame above its limit.
+    const { decoder } = this.#muxer as unknown as FrameLimit
+    decoder.maxDataLength = WIDE_WINDOW_BYTES
   }
 
   roundTripMs(): number | undefined {
-    return roundTrips.get((this.#connection as unknown as { muxer: Muxer }).muxer)?.()
+    return roundTrips.get(this.#muxer)?.()
+  }
+
+  get #muxer(): Muxer {
+    return (this.#connection as unknown as { muxer: Muxer }).muxer
   }
 
   protected override wrap(stream: Stream): Wire {
@@ -61,6 +66,9 @@ export class TunedWire extends StreamWire {
 }
 
 type Muxer = ReturnType<ReturnType<ReturnType<typeof yamux>>['createStreamMuxer']>
+/** The internals of a yamux stream and of its muxer that limit what the other end may send. */
+type ReceiveWindow = { recvWindow: number; maxStreamWindowSize: number }
+type FrameLimit = { decoder: { maxDataLength: number } }
 
 const roundTrips = new WeakMap<Muxer, () => number | undefined>()
 
@@ -270,31 +278,5 @@ export function coalescingNoise(): ReturnType<typeof noise> {
     made.secureInbound = coalesced(made.secureInbound)
     made.secureOutbound = coalesced(made.secureOutbound)
     return made
-  }
-}
-
-/** The part of a yamux stream that sends window updates. */
-interface WindowUpdates {
-  state: number
-  recvWindow: number
-  recvWindowCapacity: number
-  maxStreamWindowSize: number
-  sendWindowUpdate(): void
-}
-/** The state of an established yamux stream. In this state, window updates no longer carry other flags. */
-const ESTABLISHED = 3
-
-/**
- * Sends a window update once half of the window has been used, instead of after every frame. The update still arrives early
- * enough to keep the sender from stalling.
- */
-function updateWindowByHalves(stream: Stream): void {
-  const updates = stream as unknown as WindowUpdates
-  const send = updates.sendWindowUpdate
-  // Streams of other muxers have no such method.
-  if (typeof send !== 'function') return
-  updates.sendWindowUpdate = () => {
-    if (updates.state === ESTABLISHED && 2 * updates.recvWindowCapacity > updates.recvWindow) return
-    send.call(updates)
   }
 }

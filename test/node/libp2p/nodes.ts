@@ -1,11 +1,11 @@
 /** Stock libp2p nodes, with and without the service, in a fleet of tests. */
 
 import { join } from 'node:path'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
 import { identify } from '@libp2p/identify'
 import type { Libp2p } from '@libp2p/interface'
+import { noise } from '@libp2p/noise'
 import { tcp } from '@libp2p/tcp'
+import { yamux } from '@libp2p/yamux'
 import { createLibp2p, type Libp2pOptions } from 'libp2p'
 import { type Upstart, type UpstartEvents, type UpstartInit, upstart } from '../../../node/libp2p.ts'
 import { type LiveFleet, until } from '../../harness/fleet.ts'

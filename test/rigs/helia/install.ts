@@ -20,10 +20,10 @@ const DEPENDENCIES = {
   libp2p: '3.5.2',
   '@types/node': devDependencies['@types/node'],
   ...Object.fromEntries(
-    [
-      ...['@chainsafe/libp2p-noise', '@chainsafe/libp2p-yamux'],
-      ...['@libp2p/crypto', '@libp2p/identify', '@libp2p/peer-id', '@libp2p/ping', '@libp2p/tcp']
-    ].map((name) => [name, manifestOf(join(ROOT, 'node_modules', name)).version])
+    ['@libp2p/crypto', '@libp2p/identify', '@libp2p/peer-id', '@libp2p/ping', '@libp2p/tcp'].map((name) => [
+      name,
+      manifestOf(join(ROOT, 'node_modules', name)).version
+    ])
   )
 }
 

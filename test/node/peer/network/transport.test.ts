@@ -1,19 +1,24 @@
 /** Tests the libp2p transport: listening and announced addresses, buffer handling and round-trip measurement. */
 
 import assert from 'node:assert/strict'
-import type { Connection } from '@libp2p/interface'
+import { randomBytes } from 'node:crypto'
+import { noise as formerNoise } from '@chainsafe/libp2p-noise'
+import { yamux as formerYamux } from '@chainsafe/libp2p-yamux'
+import type { Connection, Libp2p } from '@libp2p/interface'
+import { tcp } from '@libp2p/tcp'
+import { createLibp2p } from 'libp2p'
 import { joined } from '../../../../node/base/encoding/frames.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import type { Network } from '../../../../node/peer/network/network.ts'
 import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import { createNode, type Node } from '../../../../node/peer/network/transport.ts'
-import type { Wire } from '../../../../node/peer/network/wire.ts'
+import { protocolOf, WIRE_WINDOW_BYTES, type Wire } from '../../../../node/peer/network/wire.ts'
 import { FLEET, record, until } from './contract.ts'
 
 const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
 
 describe('network: addresses and round trips', () => {
-  const open: (Network | Node)[] = []
+  const open: (Network | Node | Libp2p)[] = []
   afterEach(async () => {
     await Promise.all(open.splice(0).map((one) => ('stop' in one ? one.stop() : one.close())))
   })
@@ -136,6 +141,65 @@ describe('network: addresses and round trips', () => {
     }
     inbound!.resume()
     await until('all has arrived', () => bytes === 1 + 7 * 2 ** 20)
+  })
+
+  it('a wire that has been widened takes a single frame that exceeds the usual window', async () => {
+    const from = await create(LOOPBACK)
+    const to = await create(LOOPBACK)
+    for (const network of [from, to]) record(network)
+    let bytes = 0
+    await to.serve('wide', (wire) => {
+      const data = (chunk: Uint8Array): void => {
+        bytes += chunk.byteLength
+        wire.widen!()
+        // This response follows the update of the window.
+        if (bytes === 1) setImmediate(() => wire.send(Uint8Array.of(1)))
+      }
+      wire.listen({ data, closed: () => undefined })
+    })
+    const wire = await from.wire(to.peer, to.addresses(), 'wide')
+    wire.listen({ data: () => void wire.send(new Uint8Array(3 * WIRE_WINDOW_BYTES)), closed: () => undefined })
+    wire.send(Uint8Array.of(1))
+    await until('all has arrived, or the wire has closed', () => bytes > 3 * WIRE_WINDOW_BYTES || !wire.open)
+    assert.equal(bytes, 1 + 3 * WIRE_WINDOW_BYTES)
+  })
+
+  it('N3: a frame that no window can hold closes the connection before its body is buffered', async () => {
+    const [peer, stranger] = await Promise.all(
+      [LOOPBACK, []].map(async (listen) => createNode({ key: await createPeerKey(), listen }, () => true))
+    )
+    open.push(peer!, stranger!)
+    const connection = await stranger!.dial(peer!.getMultiaddrs())
+    const { muxer } = connection as Connection & { muxer: { send(bytes: Uint8Array): void } }
+    // A yamux header has a version, a type, flags, a stream and a length. The type 0 announces data.
+    const header = Buffer.alloc(12)
+    header.writeUInt32BE(1001, 4)
+    header.writeUInt32BE(WIRE_WINDOW_BYTES + 1, 8)
+    muxer.send(header)
+    // The unanswered ping would close the connection too, but only after half a minute.
+    await until('the connection has closed', () => connection.status !== 'open', 8_000)
+  })
+
+  it('J3: more than a window of data makes the round trip to a node with the former packages of Noise and yamux', async () => {
+    const former = await createLibp2p({
+      addresses: { listen: LOOPBACK },
+      transports: [tcp()],
+      connectionEncrypters: [formerNoise()],
+      streamMuxers: [formerYamux()]
+    })
+    open.push(former)
+    await former.handle(protocolOf(FLEET, 'echo'), (stream) =>
+      stream.addEventListener('message', ({ data }) => stream.send(data))
+    )
+    const own = await create([])
+    record(own)
+    const wire = await own.wire(`${former.peerId}`, former.getMultiaddrs().map(String), 'echo')
+    const sent = randomBytes(3 * WIRE_WINDOW_BYTES)
+    const echoed: Uint8Array[] = []
+    wire.listen({ data: (chunk) => void echoed.push(chunk), closed: () => undefined })
+    wire.send(sent)
+    await until('all has returned', () => echoed.reduce((sum, { length }) => sum + length, 0) === sent.length)
+    assert.ok(sent.equals(Buffer.concat(echoed)))
   })
 
   it('O7: an announcement of pieces comes with the round trip to its sender', async () => {

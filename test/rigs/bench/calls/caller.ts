@@ -3,10 +3,10 @@
  * or as an embedded peer that calls other peers.
  */
 import { Agent, request } from 'node:http'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
 import { identify } from '@libp2p/identify'
+import { noise } from '@libp2p/noise'
 import { tcp } from '@libp2p/tcp'
+import { yamux } from '@libp2p/yamux'
 import { createLibp2p } from 'libp2p'
 import { type CallRequest, createClient, createPeer } from '../../../../node/index.ts'
 import { upstart } from '../../../../node/libp2p.ts'
