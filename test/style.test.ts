@@ -259,7 +259,8 @@ describe('style', () => {
   })
 
   it('versions are pinned exactly, except for the packages that a libp2p application shares with us', () => {
-    const isShared = (name: string): boolean => /^(libp2p$|@libp2p\/|@multiformats\/)/.test(name)
+    // Only a peer's own node uses our Noise and yamux, and it relies on their internals.
+    const isShared = (name: string): boolean => /^(libp2p$|@libp2p\/(?!noise$|yamux$)|@multiformats\/)/.test(name)
     for (const file of tracked.filter((one) => /^(examples\/.*|scripts\/.*|)package\.json$/.test(one))) {
       const manifest = JSON.parse(readFileSync(join(root, file), 'utf8')) as Record<
         string,
