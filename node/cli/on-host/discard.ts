@@ -13,7 +13,7 @@ import {
   discardPreviousState,
   listGivenUpStates,
   listPreviousStates
-} from '../../peer/daemon/objects/previous-states.ts'
+} from '../../peer/daemon/objects/state-retention.ts'
 import { readStoredPeer, type StoredPeer } from '../../peer/store/stored-peer.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { checkDirectory } from './rehearsal-commands.ts'

@@ -36,8 +36,8 @@ import { readHttpStatus } from './calls/tunnelled-requests.ts'
 import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
-import { PreviousStates } from './objects/previous-states.ts'
 import type { ObjectSite } from './objects/process-plans.ts'
+import { StateRetention } from './objects/state-retention.ts'
 import type { AttachPlatform, Platform } from './platform.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
@@ -196,7 +196,7 @@ function createSite(
     host,
     outward,
     kept,
-    previous: createPreviousStates(options.data, logs.objects, { loop, bundles }, restores),
+    previous: createStateRetention(options.data, logs.objects, { loop, bundles }, restores),
     directory: join(options.data, 'objects'),
     peer: core.id,
     group: options.group,
@@ -252,13 +252,13 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
   }
 }
 
-function createPreviousStates(
+function createStateRetention(
   data: string,
   log: Logger,
   { loop, bundles }: Pick<Below, 'loop' | 'bundles'>,
   restores: () => Restores
-): PreviousStates {
-  return new PreviousStates({
+): StateRetention {
+  return new StateRetention({
     data,
     now: Date.now,
     log: (message, fields) => log.info(fields, message),

@@ -5,7 +5,7 @@ import type { Answer } from '../../base/http/tunnel.ts'
 import type { Service } from '../gateway/passthrough.ts'
 import type { StrayFiles, StrayRules } from '../process-protocol/stray-files.ts'
 import type { KeptData } from '../status/applications/kept-copies.ts'
-import type { PreviousState } from './objects/previous-states.ts'
+import type { PreviousState } from './objects/state-retention.ts'
 
 /** Takes the application's response, and returns the function that responds instead. Returns undefined if that response stands. */
 export type Replace = (status: number, headers: Headers) => Answer | undefined

@@ -15,7 +15,7 @@ import { LENT_CODE } from '../../process-protocol/code-seals.ts'
 import type { Outward } from '../../process-protocol/host.ts'
 import type { ReusedCode } from './extension.ts'
 import type { KeptStates } from './kept-states.ts'
-import type { PreviousStates } from './previous-states.ts'
+import type { StateRetention } from './state-retention.ts'
 
 export interface AttemptDirectoriesInit {
   /** The root directory for object state, which is laid out as `<directory>/<object>/<attempt>`. */
@@ -23,7 +23,7 @@ export interface AttemptDirectoriesInit {
   /** Preserves the states of failed attempts that clients may have seen. @default the states are deleted */
   kept?: KeptStates
   /** Keeps the old state after a migration. @default the state is deleted */
-  previous?: PreviousStates
+  previous?: StateRetention
   /** Returns the spare directory for an object's code. @default no directory is reused */
   spareCode?(object: string): ReusedCode
   outward(object: string): Pick<Outward, 'log'>

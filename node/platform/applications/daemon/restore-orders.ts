@@ -6,7 +6,7 @@ import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import type { Bundles } from '../../../peer/bundles/bundles.ts'
 import { RECORD_FILE, readRollbackFacts } from '../../../peer/bundles/release-record.ts'
-import type { PreviousState } from '../../../peer/daemon/objects/previous-states.ts'
+import type { PreviousState } from '../../../peer/daemon/objects/state-retention.ts'
 
 function choose(core: PeerQueries, object: string, target: LineageVersion | undefined): DataChoice {
   const state = core.objects.get(object)?.state

@@ -6,7 +6,7 @@ import { errorMessage } from '../../../../src/error-codes.ts'
 import type { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
 import type { ObjectSupervisor } from '../../../peer/daemon/objects/object-supervisor.ts'
-import type { PreviousStates } from '../../../peer/daemon/objects/previous-states.ts'
+import type { StateRetention } from '../../../peer/daemon/objects/state-retention.ts'
 import type { DirectCalls } from '../../../peer/daemon/platform.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
@@ -40,7 +40,7 @@ export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'r
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
     objects: ObjectSupervisor
     calls: DirectCalls
-    previous?: Pick<PreviousStates, 'makeRoom' | 'evictableBytes'> | undefined
+    previous?: Pick<StateRetention, 'makeRoom' | 'evictableBytes'> | undefined
     writersOf(object: string): Pick<Writers, 'pids'>
   }
 

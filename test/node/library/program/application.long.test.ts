@@ -6,7 +6,7 @@ import { writeModules } from '../../../../node/authoring/pack/modules/author-mod
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
 import { findApplication } from '../../../../node/authoring/pack/programs/programs.ts'
 import { AttemptDriver } from '../../../../node/peer/attempts/attempt-driver.ts'
-import { listPreviousStates } from '../../../../node/peer/daemon/objects/previous-states.ts'
+import { listPreviousStates } from '../../../../node/peer/daemon/objects/state-retention.ts'
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
 import { defineUpgrade } from '../../../../src/index.ts'
 import type { ApplicationFields } from '../../../../src/upgrade/application/application.ts'

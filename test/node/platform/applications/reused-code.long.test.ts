@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, globSync, lstatSync } from 'node:fs'
 import { join } from 'node:path'
-import { listPreviousStates } from '../../../../node/peer/daemon/objects/previous-states.ts'
+import { listPreviousStates } from '../../../../node/peer/daemon/objects/state-retention.ts'
 import { NO_SANDBOX, until } from '../../../harness/fleet.ts'
 import { TillFleet } from '../../../harness/till-fleet.ts'
 

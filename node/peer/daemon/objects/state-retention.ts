@@ -12,21 +12,28 @@
  * copy of lost rows. The count is stored with the state. A crash can lose some of the count, which only keeps the state longer.
  */
 
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { z } from 'zod'
 import { errorMessage, onCode, unlessCode } from '../../../../src/error-codes.ts'
 import { KEPT_COPY } from '../../../../src/names.ts'
-import { tryParseJson } from '../../../../src/text-decoding.ts'
 import { makeDirectories, moveDirectory } from '../../../base/files/directories.ts'
 import { syncOne } from '../../../base/files/file-sync.ts'
 import { removeFile, removeTree } from '../../../base/files/removed-trees.ts'
 import { freeBytes, INPUT, packagesIn, sizeOf } from '../../../base/files/state-files.ts'
 import { repeatWithoutOverlap } from '../../../base/os/repeating.ts'
 import { lacksSpace } from '../../../base/os/system-errors.ts'
+import {
+  DAY_MS,
+  type EarlierState,
+  listEarlierStates,
+  namesIn,
+  REPLACEMENT,
+  type Replacement,
+  readReplacement
+} from './earlier-states.ts'
 
-const KEEP_MS = 24 * 3_600_000
+const KEEP_MS = DAY_MS
 const SWEEP_MS = 5_000
 /** The space that must stay free, in addition to the two copies of the state that the next migration needs. */
 const RESERVE_BYTES = 256 * 1024 * 1024
@@ -40,22 +47,11 @@ const COUNT = '.kept-ms'
 const PRECISION_MS = 600_000
 /** A state gets this prefix before it is deleted, so that a partly deleted state never looks complete. */
 const DISCARDED = 'discarded-'
-/** The suffix of the file that holds a `Replacement`. It lies next to the attempt's directory at first, and then next to the state. */
-const REPLACEMENT = '.replaced.json'
 const GIVEN_UP_MARKER = '.given-up'
 /** A state with this name is never deleted automatically. */
 const GIVEN_UP = /^version-(\d+)-given-up-(\d+)$/
 /** The empty file that stands for a state that has made way, until its day would have ended. */
 const EVICTED = /^version-(\d+)-until-(\d+)\.evicted$/
-
-const replacementSchema = z.object({
-  /** The version that took the state's place. */
-  by: z.int(),
-  /** When the state's version stopped, in Unix milliseconds. */
-  at: z.int().min(0).max(8e15)
-})
-
-type Replacement = z.infer<typeof replacementSchema>
 
 export interface PreviousState {
   object: string
@@ -69,7 +65,6 @@ export interface PreviousState {
 export type GivenUpState = Omit<PreviousState, 'until'>
 
 const previousIn = (data: string): string => join(data, 'previous')
-const namesIn = (path: string): string[] => unlessCode(() => readdirSync(path), [], 'ENOENT', 'ENOTDIR')
 
 /** Returns the directory of a kept state, whether or not it exists. */
 export const pathOfKept = (data: string, object: string, name: string): string => join(previousIn(data), object, name)
@@ -92,12 +87,6 @@ function listNamed(data: string, pattern: RegExp): PreviousState[] {
   return states.sort((a, b) => a.until - b.until || a.version - b.version)
 }
 
-/** Returns undefined for a state that release 0.5.0 has kept. */
-function readReplacement(path: string): Replacement | undefined {
-  const text = unlessCode(() => readFileSync(path + REPLACEMENT, 'utf8'), '', 'ENOENT')
-  return replacementSchema.safeParse(tryParseJson(text)).data
-}
-
 /**
  * Returns the state that an object had when it first went beyond a version, with the time until which it was in use. A peer that
  * has skipped that version has the state of an earlier one. Any older state would give up the writes to good versions too.
@@ -115,7 +104,7 @@ export async function discardPreviousState({ path }: GivenUpState): Promise<void
   if (moveDirectory(path, discarded)) await removeTree(discarded)
 }
 
-export interface PreviousStatesInit {
+export interface StateRetentionInit {
   data: string
   /** Returns the wall-clock time in milliseconds. */
   now(): number
@@ -146,19 +135,40 @@ interface Tracked {
 }
 
 /** Owns the directory `previous`. It looks at the disk periodically, but only while it keeps a state. */
-export class PreviousStates {
-  readonly #init: PreviousStatesInit
+export class StateRetention {
+  readonly #init: StateRetentionInit
   /** The key is the path of the state. */
   #tracked = new Map<string, Tracked>()
   #kept: readonly PreviousState[] = []
+  readonly #holds = new Set<{ path: string }>()
+  readonly #protections: ((state: EarlierState) => boolean)[] = []
   #evictions = 0
   #hasPublished = false
   #endSweeps: (() => void) | undefined
   #sweeping: Promise<void> = Promise.resolve()
   #isClosed = false
 
-  constructor(init: PreviousStatesInit) {
+  constructor(init: StateRetentionInit) {
     this.#init = init
+  }
+
+  /** Keeps a state from being deleted while the caller reads it. Only `upstart discard` still deletes it. */
+  hold(path: string): Disposable {
+    const hold = { path }
+    this.#holds.add(hold)
+    return { [Symbol.dispose]: () => void this.#holds.delete(hold) }
+  }
+
+  /** Keeps the states that a problem names from being deleted, for as long as `isNamed` says so. */
+  protect(isNamed: (state: EarlierState) => boolean): void {
+    this.#protections.push(isNamed)
+  }
+
+  #isNeeded(state: PreviousState): boolean {
+    if (this.#holds.values().some(({ path }) => path === state.path)) return true
+    const listed = listEarlierStates(this.#init.data, state.object).find(({ path }) => path === state.path)
+    if (listed !== undefined && this.#protections.some((isNamed) => isNamed(listed))) return true
+    return this.#init.isOrdered?.(state) === true
   }
 
   /**
@@ -294,7 +304,7 @@ export class PreviousStates {
   }
 
   async #sweep(): Promise<void> {
-    const { data, now, isOrdered } = this.#init
+    const { data, now } = this.#init
     for (const object of namesIn(previousIn(data)))
       for (const name of namesIn(join(previousIn(data), object)))
         if (name.startsWith(DISCARDED)) await removeTree(join(previousIn(data), object, name))
@@ -304,7 +314,7 @@ export class PreviousStates {
       const { path } = state
       const known = this.#tracked.get(path) ?? (await this.#track(state))
       const keptMs = this.#monotonicNow() - known.since
-      if (keptMs >= KEEP_MS && isOrdered?.(state) !== true) await this.#discard(state, 'it was kept for a day')
+      if (keptMs >= KEEP_MS && !this.#isNeeded(state)) await this.#discard(state, 'it was kept for a day')
       else {
         if (keptMs - known.storedMs >= PRECISION_MS) await storeCount(path, known, keptMs)
         const untilMs = now() + KEEP_MS - keptMs
@@ -335,7 +345,7 @@ export class PreviousStates {
         const queue = queues.get(object)!
         const state = queue.shift()!
         const isNewest = queue.length === 0
-        return isNewest || this.#init.isOrdered?.(state) === true ? [] : [state]
+        return isNewest || this.#isNeeded(state) ? [] : [state]
       })
       .filter(({ path }) => !wanted.has(path))
   }
@@ -347,7 +357,7 @@ export class PreviousStates {
 
   async #evict(state: PreviousState): Promise<void> {
     // An order may have arrived while an older state was being deleted.
-    if (this.#init.isOrdered?.(state) === true) return
+    if (this.#isNeeded(state)) return
     await this.#discard(state, 'the disk has too little free space')
     this.#kept = this.#kept.filter((one) => one !== state)
     this.#evictions += 1

@@ -17,8 +17,8 @@ import {
   listGivenUpStates,
   listPreviousStates,
   type PreviousState,
-  PreviousStates
-} from '../../../../node/peer/daemon/objects/previous-states.ts'
+  StateRetention
+} from '../../../../node/peer/daemon/objects/state-retention.ts'
 import { describeEvictions } from '../../../../node/peer/status/applications/kept-copies.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
@@ -37,7 +37,7 @@ describe('the state from before a migration', () => {
   let isOrdered = false
   /** The sizes of the bundles that are kept only for a rollback. */
   let spareCode: number[] = []
-  const opened: PreviousStates[] = []
+  const opened: StateRetention[] = []
   beforeEach(() => {
     ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
     jumpMs = 0
@@ -51,7 +51,7 @@ describe('the state from before a migration', () => {
   })
 
   /** Each call stands for a new process of the peer. */
-  function open(): PreviousStates {
+  function open(): StateRetention {
     const publish = (states: readonly PreviousState[], _: unknown, gone: readonly PreviousState[]): void => {
       evicted = gone.map(({ version }) => version)
       publishedUntil = states[0]?.until
@@ -69,7 +69,7 @@ describe('the state from before a migration', () => {
       },
       log: () => undefined
     }
-    opened.push(new PreviousStates({ data, ...clocks, ...host, publish }))
+    opened.push(new StateRetention({ data, ...clocks, ...host, publish }))
     return opened.at(-1)!
   }
 
@@ -80,7 +80,7 @@ describe('the state from before a migration', () => {
     return directory
   }
 
-  async function migrateFrom(version: number, to = version + 1): Promise<PreviousStates> {
+  async function migrateFrom(version: number, to = version + 1): Promise<StateRetention> {
     const directory = stateOf(version)
     await open().mark(directory, version, to)
     const states = open()
