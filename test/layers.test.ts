@@ -73,6 +73,8 @@ const LAYERS = {
     'node/platform/rehearsal',
     'node/platform/applications/daemon',
     'node/platform/rehearsal/daemon',
+    'node/platform/recovery/state',
+    'node/platform/recovery/daemon',
     'node/platform',
     'node/libp2p',
     'node',

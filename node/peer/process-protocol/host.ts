@@ -108,6 +108,8 @@ export interface TransformPlan extends ApplicationSetting {
   }
   /** Whether a snapshot of an application leaves out its code, and so is a parked state (SPEC Y43). */
   omitsCode?: boolean
+  /** The only files of the object that a snapshot has, apart from their journals. */
+  onlyFiles?: readonly string[] | undefined
   /** For a release of an application, where this host stands among the earlier releases. */
   release?: Required<Pick<InPlaceContext, 'reached' | 'isSkipping'>>
   /** For the rollback of an application. @see InPlaceContext */
@@ -341,6 +343,8 @@ export interface TransformProcess {
   readonly following?: FollowingCopy
   /** Whether there is a transform function that is not known to be derived from a form. Hosts without processes omit this. */
   readonly isHandWritten?: boolean
+  /** Whether the transform function, if there is one, only applies forms. Hosts without processes omit this method. */
+  isDerived?(): Promise<boolean>
   /** What the transform function of an application has reported. It is known after `run`. */
   readonly outcome?: InPlaceOutcome | undefined
   /**

@@ -352,6 +352,7 @@ export class ProcessHost implements ServerHost {
       get outcome() {
         return outcome
       },
+      isDerived: async () => (await step(undefined, 'is-derived')) === true,
       copyAhead: (progress) => step(progress, 'copy-ahead'),
       copySnapshot: async (isLast) => reasonsSchema.parse(await step(undefined, 'copy-snapshot', isLast)),
       tryMigrate: async () => {

@@ -184,6 +184,7 @@ const handlers: Handlers = {
     flushCompileCache()
   },
   'release-file': () => runtime().state.releaseFile(),
+  'is-derived': () => warmed().isDerived,
   'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(rethrowHostFailure),
   'copy-snapshot': ([reserveBytes, isLast]: [number, boolean]) =>
     warmed().copySnapshot(reserveBytes, isLast).catch(rethrowHostFailure),

@@ -9,6 +9,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { START_EARLY } from '../../../src/http-method.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { withoutCompanionSuffix } from '../../../src/upgrade/application/application-paths.ts'
 import type { TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { namingEntry } from '../../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../../src/versions/gradual-transform.ts'
@@ -35,7 +36,7 @@ import { lacksSpace, namingFullDisk } from '../../base/os/system-errors.ts'
 import { DatabaseTracker } from '../../base/sqlite/database-tracker.ts'
 import { checkpointDatabases } from '../../base/sqlite/large-databases.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../../base/sqlite/object-state.ts'
-import { noteDeletions, RECORD } from '../../library/program/installation-record.ts'
+import { noteDeletions, parentsOf, RECORD } from '../../library/program/installation-record.ts'
 import { listVolumeLinks, VOLUME_RECORD } from '../../library/program/volume-record.ts'
 import { LENT_CODE } from '../process-protocol/code-seals.ts'
 import { within } from '../process-protocol/deadlines.ts'
@@ -158,6 +159,11 @@ export class Transform {
   get convertsAhead(): boolean {
     return this.#makeConversion !== undefined
   }
+  /** Whether the entries stay as they are, or are only converted by forms. */
+  get isDerived(): boolean {
+    return this.#code === null || this.convertsAhead
+  }
+
   /** The factory for an incremental conversion, or undefined if the store can only be converted as a whole. */
   get #makeConversion(): MakeConversion | undefined {
     return (this.#code as { [CONVERT_GRADUALLY]?: MakeConversion } | null)?.[CONVERT_GRADUALLY]
@@ -383,8 +389,7 @@ export class Transform {
     const { oldDirectory, newDirectory } = this.#plan
     // Only a non-incremental transform function reads the copied files. In all other cases symlinks can point to their final
     // location right away.
-    const isMoved = this.#code === null || this.convertsAhead
-    const pass = this.#newPass(moment, isMoved ? newDirectory : this.#input)
+    const pass = this.#newPass(moment, this.isDerived ? newDirectory : this.#input)
     await pass.copy(filesOf(oldDirectory, ''), filesOf(this.#input, ''))
     if (moment === 'last') void this.#databases.close()
     return pass
@@ -411,8 +416,10 @@ export class Transform {
   #omittedFrom(state: string): (path: string) => boolean {
     const lent = bytePath(resolve(state, LENT_CODE))
     const own = `${bytePath(resolve(filesOf(state, OBJECT)))}/`
-    const isCopied = (path: string): boolean => this.#inPlace?.isCopied(path) ?? this.#omitted?.code.has(path) !== true
-    const isSelective = this.#inPlace !== undefined || this.#omitted !== undefined
+    const only = this.#plan.onlyFiles && new Set(this.#plan.onlyFiles.flatMap((file) => [file, ...parentsOf(file)]))
+    const isCopied = (path: string): boolean =>
+      this.#inPlace?.isCopied(path) ?? only?.has(withoutCompanionSuffix(path)) ?? this.#omitted?.code.has(path) !== true
+    const isSelective = (this.#inPlace ?? only ?? this.#omitted) !== undefined
     // Without a sandbox, a migration could write to a volume through a copy of its symlink (SPEC Y60).
     const ofVolumes = [VOLUME_RECORD, ...listVolumeLinks(filesOf(this.#plan.oldDirectory, OBJECT))]
     const never = new Set([lent, ...ofVolumes.map((path) => own + bytePath(path))])

@@ -391,7 +391,7 @@ export function declarationFor(finding: Finding): string | undefined {
 }
 
 /** Compiles a declaration. "*" stands for a path segment or a key, and a field includes the fields inside it. */
-function toPattern(declaration: string, isField: boolean): RegExp {
+export function toPattern(declaration: string, isField: boolean): RegExp {
   const parts = declaration.split(/\*+/).map((part) => part.replaceAll(/[^\w]/g, '\\$&'))
   return new RegExp(`^${parts.join('[^/ ]*')}${isField ? '(?:$|[.[])' : '$'}`)
 }

@@ -25,15 +25,9 @@ import {
   subjectOf
 } from './peer-rehearsal.ts'
 import { describeInterrupted, joinRehearsed, type Rehearsed } from './results.ts'
-import { takeSnapshot } from './snapshot.ts'
+import { LONGEST_PAUSE_MS, SHORT_PAUSE_MS, takeSnapshot } from './snapshot.ts'
 
 const MIB = 1024 * 1024
-/**
- * The pause of the live service that a snapshot may cause at first, and on a busy host. A peer without a snapshot would upgrade
- * untested, and on such a host that upgrade would pause the service for longer than the snapshot does.
- */
-const SHORT_PAUSE_MS = 1_000
-const LONGEST_PAUSE_MS = 8_000
 const POLL_MS = 100
 
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release' | 'store' | 'snapshot'> &

@@ -11,6 +11,12 @@ import type { Host, ObjectProcess, TransformProcess } from '../../../peer/proces
 import { giveNotice } from '../../backups/notices.ts'
 import { NotPaused, pauseObjects } from '../../backups/paused-objects.ts'
 
+/**
+ * The pause of the live service that a snapshot may cause at first, and on a busy host. A peer without a snapshot would upgrade
+ * untested, and on such a host that upgrade would pause the service for longer than the snapshot does.
+ */
+export const SHORT_PAUSE_MS = 1_000
+export const LONGEST_PAUSE_MS = 8_000
 /** After a pass that takes at most this many milliseconds, another pass would not shorten the pause. */
 const SHORT_MS = 50
 const MAX_PASSES = 4
@@ -25,8 +31,8 @@ export interface SnapshotInit {
   /** The data directory of the peer. */
   data: string
   object: string
-  /** The process that is serving. */
-  process: ObjectProcess
+  /** The process that is serving. The state of an object that is down is copied without a pause. */
+  process: ObjectProcess | undefined
   /** Finds the other processes that write to the state, and that are paused too. @default there are none */
   findWriters?(): Promise<number[]>
   /** The directory of the serving attempt. */
@@ -35,6 +41,8 @@ export interface SnapshotInit {
   to: string
   /** Whether the snapshot of an application leaves out its code. @default false */
   omitsCode?: boolean
+  /** The only files of the object that the snapshot has, apart from their journals. @default all */
+  onlyFiles?: readonly string[]
   /** The longest acceptable pause, in milliseconds. The object resumes after this time in any case. */
   atMostMs: number
   /**
@@ -78,10 +86,10 @@ export const pauseLimitAfter = (failed: number, firstMs: number, longestMs: numb
   Math.min(firstMs * 2 ** Math.max(0, failed - 1), longestMs)
 
 async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
-  const { host, object, from, to, signal, log, omitsCode = false } = init
+  const { host, object, from, to, signal, log, omitsCode = false, onlyFiles } = init
   const versions = { from: 0, to: 0, skipped: [], carried: [], futures: [] }
   const plan = { object, peer: '', group: null, module: null, oldDirectory: from, newDirectory: to, ...versions }
-  const copier = await host.warmTransform({ ...plan, omitsCode }, log)
+  const copier = await host.warmTransform({ ...plan, omitsCode, onlyFiles }, log)
   const kill = (): void => void copier.kill()
   signal?.addEventListener('abort', kill)
   try {
@@ -95,6 +103,10 @@ async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
 
 async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProcess): Promise<{ pauseMs: number }> {
   const { data, object, process, atMostMs, longestMs = atMostMs, onInstant } = init
+  if (process === undefined) {
+    await copySnapshot!(true)
+    return { pauseMs: 0 }
+  }
   const findOwn = async (): Promise<number[]> => (await process.pids?.()) ?? []
   const findAll = async (): Promise<number[]> => (await Promise.all([findOwn(), init.findWriters?.() ?? []])).flat()
   if (copySnapshot === undefined || (await findOwn()).length === 0)

@@ -223,7 +223,8 @@ export class RealChanges {
     return () => new RealChanges({ before: copy, after: before }, this.#reading, kept)
   }
 
-  compare(method: Method): RealOutcome {
+  /** Lists the data of both states, as far as it may differ. */
+  list(method: Method): [before: Inventory, after: Inventory] {
     const ranges = new Map<string, Ranges | undefined>()
     const rangesOf = (path: string): Ranges | undefined => getOrInsert(ranges, path, () => this.#findChangedRows(path))
     // After a round trip, the prefixes have to be listed as compared even if their bytes are the same.
@@ -231,7 +232,7 @@ export class RealChanges {
     // A migration has just decoded every value, so doing that again adds little to the pause.
     const part = method === 'counts' && this.#reading.entries === 'migrated' ? 'values' : 'keys'
     const readsEntries = !this.#areEntriesSafe(method) && hasOtherBytes() ? part : 'none'
-    const [before, after] = (['before', 'after'] as const).map((side) => {
+    return (['before', 'after'] as const).map((side) => {
       const selection: Selection = {
         listed: this.#listed[side],
         isTouched: (file) => this.#touched.has(withoutCompanionSuffix(file)),
@@ -242,6 +243,10 @@ export class RealChanges {
       }
       return takeInventory(this.#states[side], this.#reading, selection)
     }) as [Inventory, Inventory]
+  }
+
+  compare(method: Method): RealOutcome {
+    const [before, after] = this.list(method)
     this.#before = before
     const outcome = compareInventories(before, after, method)
     const findings = outcome.findings.map((one) => (one.unit === 'row' ? this.#withAllRows(one) : one))

@@ -14,7 +14,7 @@ describe('a snapshot of a serving object @long', () => {
   const compiledDirectory = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
   let place: Place
   let host: ProcessHost
-  let init: SnapshotInit
+  let init: SnapshotInit & { process: ObjectProcess }
 
   async function serve(attempt: number): Promise<ObjectProcess> {
     const object = await host.warm(place.plan(attempt, links.register), new World())

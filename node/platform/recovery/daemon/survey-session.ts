@@ -1,0 +1,196 @@
+/** Compares the earlier states of one object with its present state (SPEC L57). The daemon reads none of them itself. */
+import { randomUUID } from 'node:crypto'
+import { addAbortListener } from 'node:events'
+import { extname, join } from 'node:path'
+import { errorMessage } from '../../../../src/error-codes.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import type { Selection } from '../../../../src/statements/recovery-order.ts'
+import { listStops } from '../../../../src/upgrade/application/skipping.ts'
+import { decodeVersion, isApplication } from '../../../../src/upgrade/version-facts.ts'
+import { makeDirectories } from '../../../base/files/directories.ts'
+import { removeTree } from '../../../base/files/removed-trees.ts'
+import { type EarlierState, listEarlierStates } from '../../../peer/daemon/objects/earlier-states.ts'
+import type { Host, InspectingProcess } from '../../../peer/process-protocol/host.ts'
+import { transformPlan } from '../../../peer/processes/chain-plan.ts'
+import type { Survey } from '../../../peer/status/applications/recovery-report.ts'
+import type { RehearsingPeer } from '../../rehearsal/daemon/hosted-rehearsal.ts'
+import { neededBytes } from '../../rehearsal/daemon/needed-space.ts'
+import { LONGEST_PAUSE_MS, SHORT_PAUSE_MS, takeSnapshot } from '../../rehearsal/daemon/snapshot.ts'
+import type { Inspections } from '../state/inspection.ts'
+
+const MODULE = join(import.meta.dirname, `../state/inspection${extname(import.meta.filename)}`)
+
+export type SurveyingPeer = Pick<
+  RehearsingPeer,
+  'options' | 'host' | 'core' | 'loop' | 'logs' | 'objects' | 'writersOf'
+> & {
+  previous: { hold(path: string): Disposable }
+}
+
+/** A sandboxed process that runs `state/inspection.ts`. */
+export class StateReader implements AsyncDisposable {
+  readonly #process: InspectingProcess
+
+  static async start(host: Host, writable: string[], readable: string[]): Promise<StateReader> {
+    if (host.warmInspection === undefined) throw new Error('this host cannot inspect states')
+    for (const directory of writable) makeDirectories(directory, 0o700)
+    return new StateReader(await host.warmInspection(MODULE, writable, readable))
+  }
+
+  private constructor(process: InspectingProcess) {
+    this.#process = process
+  }
+
+  async run<Name extends keyof Inspections>(name: Name, ...args: Parameters<Inspections[Name]>) {
+    return (await this.#process.run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#process.kill()
+  }
+}
+
+/** A start of the peer empties this directory. */
+export const workIn = (data: string): string => join(data, 'host', 'recoveries')
+
+/** @throws Refusal NoKeptData */
+export function findState(states: readonly EarlierState[], name: string): EarlierState {
+  const state = states.find((one) => one.name === name)
+  if (state === undefined) throw new Refusal('NoKeptData', `the host no longer keeps the state ${name}`)
+  return state
+}
+
+/**
+ * Takes one snapshot of the object's databases, and compares any of its earlier states with that. No earlier state is deleted while the
+ * session lasts. The signal kills its processes.
+ */
+export class SurveySession implements AsyncDisposable {
+  readonly states: readonly EarlierState[]
+  readonly #peer: SurveyingPeer
+  readonly #object: string
+  readonly #signal: AbortSignal
+  readonly #current: { version: number; entry: string; attempt: number }
+  readonly #work: string
+  readonly #present: string
+  readonly #reader: Promise<StateReader>
+  readonly #held = new DisposableStack()
+  #snapshot: Promise<string> | undefined
+
+  /** @param writable the directory of the attempt into which data is put back */
+  constructor(peer: SurveyingPeer, object: string, signal: AbortSignal, writable: string[] = []) {
+    signal.throwIfAborted()
+    this.#peer = peer
+    this.#object = object
+    this.#signal = signal
+    this.#current = peer.core.objects.get(object)!.state.current!
+    this.#work = join(workIn(peer.options.data), randomUUID())
+    this.#present = peer.objects.directoryOf(object, this.#current.attempt)
+    this.states = listEarlierStates(peer.options.data, object)
+    const paths = this.states.map(({ path }) => path)
+    for (const path of paths) this.#held.use(peer.previous.hold(path))
+    this.#reader = StateReader.start(peer.host, [this.#work, ...writable], [this.#present, ...paths])
+    this.#held.use(addAbortListener(signal, () => void this.#endReader()))
+  }
+
+  async survey({ state, ...selection }: Selection, scratchTables?: readonly string[]): Promise<Survey> {
+    const reader = await this.#reader
+    const { unchangedSince, migrations } = selection
+    const earlier = await this.#convert(state, migrations)
+    const since = unchangedSince === undefined ? undefined : await this.#convert(unchangedSince, migrations)
+    this.#snapshot ??= this.#takeSnapshot(reader)
+    const states = { earlier: earlier.path, since: since?.path, present: this.#present, snapshot: await this.#snapshot }
+    const space = { work: this.#work, reserveBytes: neededBytes(0) }
+    const { lacks, skipped } = await reader.run('survey', { ...states, ...space, selection, scratchTables })
+    return { lacks, skipped, handWritten: earlier.handWritten }
+  }
+
+  /** Puts what the last survey has found into the snapshot, which shows what the constraints forbid. */
+  async tryOut(): Promise<Survey['lacks']> {
+    return await (await this.#reader).run('putBack', await this.#snapshot!, this.#current.version, this.#present)
+  }
+
+  async dropSnapshot(): Promise<void> {
+    await removeTree(await this.#snapshot!)
+  }
+
+  async stage(directory: string): Promise<void> {
+    await (await this.#reader).run('stage', directory)
+  }
+
+  async putBack(directory: string): Promise<Survey['lacks']> {
+    return await (await this.#reader).run('putBack', directory, this.#current.version)
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#endReader()
+    this.#held.dispose()
+    await removeTree(this.#work)
+  }
+
+  async #endReader(): Promise<void> {
+    // A process that did not start is reported by `survey`.
+    await (await this.#reader.catch(() => undefined))?.[Symbol.asyncDispose]()
+  }
+
+  async #takeSnapshot(reader: StateReader): Promise<string> {
+    const { options, host, logs, objects, writersOf } = this.#peer
+    const object = this.#object
+    const to = join(this.#work, 'snapshot')
+    await takeSnapshot({
+      ...{ host, object, to, data: options.data, from: this.#present, signal: this.#signal },
+      ...{ atMostMs: SHORT_PAUSE_MS, longestMs: LONGEST_PAUSE_MS },
+      onlyFiles: await reader.run('listDatabases', this.#present),
+      process: objects.serving(object)?.process,
+      findWriters: () => writersOf(object).pids(),
+      log: (message, fields) => logs.objects.info({ object, fields }, message)
+    })
+    return to
+  }
+
+  /** Takes a copy of a class's state the way that a host would go which still ran its version. That passes by replaced versions. */
+  async #convert(name: string, migrations: Selection['migrations']): Promise<{ path: string; handWritten: number[] }> {
+    const object = this.#object
+    const schema = this.#peer.core.log.schemaOf(this.#current.entry)
+    let { path, version } = findState(this.states, name)
+    if (migrations === 'none' || isApplication(decodeVersion(schema.at(object, this.#current.version)!.upgrade).kind))
+      return { path, handWritten: [] }
+    const entry = schema.at(object, version)?.entry.hash
+    // The state belongs to a version that has failed here, and nothing leads from it to the running one.
+    if (entry === undefined) return { path, handWritten: [version] }
+    const handWritten: number[] = []
+    const original = path
+    for (const { version: to } of listStops(schema, object, { version, entry }, this.#current.version)) {
+      const next = await this.#migrate(path, version, to, migrations === 'all').catch((cause: unknown) => {
+        throw new Refusal('NoKeptData', `its data cannot be converted to version ${to}: ${errorMessage(cause)}`, {
+          cause
+        })
+      })
+      if (next === undefined) handWritten.push(to)
+      if (![original, next ?? path].includes(path)) await removeTree(path)
+      path = next ?? path
+      version = to
+    }
+    return { path, handWritten }
+  }
+
+  /** Returns the directory of the converted state, or undefined if the migration is hand-written and not wanted. */
+  async #migrate(from: string, version: number, to: number, runsAll: boolean): Promise<string | undefined> {
+    const { core, host, loop } = this.#peer
+    const schema = core.log.schemaOf(this.#current.entry)
+    const codeOf = (sha256: string): Promise<string> => loop.bundles.codeOf(sha256)
+    const steps = await transformPlan({ old: schema, new: schema }, this.#object, { version, to, future: [] }, codeOf)
+    if (steps.module === null) return from
+    const newDirectory = join(this.#work, randomUUID())
+    // It has already had its effects on the network and on the files of the host.
+    const plan = { ...steps, needs: undefined, object: this.#object, peer: core.id, group: null }
+    const transform = await host.warmTransform({ ...plan, oldDirectory: from, newDirectory })
+    using _abort = addAbortListener(this.#signal, () => void transform.kill())
+    try {
+      if (!runsAll && (await transform.isDerived?.()) !== true) return undefined
+      await transform.run(() => undefined)
+      return newDirectory
+    } finally {
+      await transform.kill()
+    }
+  }
+}

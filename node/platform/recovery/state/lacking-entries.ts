@@ -1,0 +1,99 @@
+/** Finds the entries and fields that the store of a class lacks of an earlier one, and puts them back (SPEC L57). */
+import { join } from 'node:path'
+import type { Value } from '../../../../src/versions/author-api.ts'
+import { decodeStored } from '../../../base/encoding/value-codec.ts'
+import { ObjectState, STATE_FILE } from '../../../base/sqlite/object-state.ts'
+import { StoredState } from '../../../library/forms/link-state.ts'
+import type { Gap } from '../../rehearsal/report.ts'
+import { prefixOf } from '../../rehearsal/responses/fields.ts'
+import { visitChangedEntries } from '../../rehearsal/state/compared-entries.ts'
+import { type Inventory, openCopy } from '../../rehearsal/state/inventory.ts'
+import { Tally } from '../../rehearsal/state/tally.ts'
+import { type Lacks, namesOf } from './lacks.ts'
+import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
+
+/** Keys without a separator have the empty prefix, which this pattern selects. */
+const subjectOf = (prefix: string): string => prefix || '*'
+
+function placeOf(key: string): Place {
+  const subject = subjectOf(prefixOf(key))
+  return { unit: 'entry', subject, name: key, names: [subject, ...namesOf(key)] }
+}
+
+type Read = (key: string) => Value
+
+export class LackingEntries {
+  readonly #lacks: Lacks
+  readonly #earlier: Inventory
+  readonly #since: string | undefined
+  /** The keys of which something is to be put back. */
+  readonly #due: string[] = []
+
+  /** @param since the directory of the state of `unchangedSince` */
+  constructor(lacks: Lacks, earlier: Inventory, since: string | undefined) {
+    this.#lacks = lacks
+    this.#earlier = earlier
+    this.#since = since
+  }
+
+  survey(present: Inventory): Gap[] {
+    const sizes = this.#earlier.collections.filter(({ unit }) => unit === 'entry')
+    if (sizes.length === 0) return []
+    using stores = new DisposableStack()
+    const merge = this.#openMerging(stores, this.#open(stores, present.directory))
+    const tally = new Tally(this.#earlier, 'entry')
+    visitChangedEntries(this.#earlier, present, tally, ({ key }) => {
+      if (merge(key, noting(this.#lacks, placeOf(key))) !== undefined) this.#due.push(key)
+    })
+    for (const lack of this.#lacks.all.filter(({ unit }) => unit === 'entry'))
+      lack.of = sizes.find(({ name }) => subjectOf(name) === lack.subject)?.count ?? 0
+    return tally.outcome.gaps
+  }
+
+  /** @param version the version whose state it is */
+  putBack(directory: string, version: number): void {
+    if (this.#due.length === 0) return
+    using stores = new DisposableStack()
+    const store = stores.use(new ObjectState(directory))
+    const state = new StoredState(store.space('object'), version)
+    // As after a write of the class's `start`, the adapters catch up when they next read the entry.
+    state.isUnseen = true
+    const merge = this.#openMerging(stores, state.get)
+    store.begin()
+    for (const key of this.#due) {
+      const changed = merge(key, returning(this.#lacks, placeOf(key)))
+      if (changed !== undefined) state.put(changed.key, changed.value)
+    }
+    store.commit()
+    store.close()
+  }
+
+  #open(stores: DisposableStack, directory: string): Read {
+    const database = stores.use(openCopy(this.#earlier.locate(join(directory, STATE_FILE))))
+    const query = database.prepare("SELECT value FROM entry WHERE space = 'object' AND key = ?")
+    return (key) => {
+      const value = query.get(key)?.['value']
+      return value === undefined ? undefined : decodeStored(value as Uint8Array)
+    }
+  }
+
+  /** The function returns what an earlier entry makes of the present one, or undefined if that stays as it is. */
+  #openMerging(stores: DisposableStack, readPresent: Read) {
+    const readEarlier = this.#open(stores, this.#earlier.directory)
+    const readSince = this.#since === undefined ? undefined : this.#open(stores, this.#since)
+    const overwrite = this.#lacks.takes('differing')
+    return (earlierKey: string, decide: Decide): { key: string; value: Value } | undefined => {
+      const key = this.#lacks.findRenamed(earlierKey) ?? earlierKey
+      const was = readEarlier(earlierKey)
+      const now = readPresent(key)
+      const since = readSince === undefined ? now : readSince(key)
+      if (now === undefined) {
+        const isEdited = since !== undefined
+        const isTaken = decide({ field: undefined, kind: 'missing', isEdited, describe: () => 'it is missing' })
+        return isTaken ? { key, value: was } : undefined
+      }
+      const value = mergeValues({ was, now, since }, overwrite, decide) as Value
+      return value === now ? undefined : { key, value }
+    }
+  }
+}

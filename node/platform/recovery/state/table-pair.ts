@@ -1,0 +1,270 @@
+/**
+ * Matches the rows of an earlier table, in the schema `main`, with those of its successor in the schema `back` (SPEC L57). The
+ * state of `unchangedSince` is the schema `since`. No value passes through JavaScript, which would alter some of them.
+ *
+ * SQLite gives the ids of the last rows to new ones once those rows are gone. A row with a known id may therefore be another row.
+ * That cannot be so up to the last row that still has its values, but every row after it is *doubtful* until the operator says.
+ */
+import type { DatabaseSync } from 'node:sqlite'
+import type { RowidRange } from '../../../base/sqlite/changed-rows.ts'
+import { quoted } from '../../../base/sqlite/sqlite.ts'
+import { MAX_EXAMPLES } from '../../rehearsal/findings.ts'
+import { type CountedTable, queryCounts, ROWID, rowsOf } from '../../rehearsal/state/inventory.ts'
+import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
+import type { Item, Kind, Lacks } from './lacks.ts'
+
+/** A row's code is "m" if it is missing, and otherwise has a character for each field. A capital stands for a later write. */
+const KINDS: Readonly<Record<string, Kind>> = { m: 'missing', b: 'blanked', d: 'differing' }
+/** With more ranges than this, reading the whole table is as fast. */
+const MAX_RANGES = 100_000
+const BELOW_ALL = '-9e99'
+
+/** What becomes of the rows that have one code. */
+export interface Verdict {
+  /** The differences that are selected. `field` is undefined for a missing row. */
+  found: { field: string | undefined; kind: Kind; stays?: 'edited' | 'doubtful' | 'differing' | undefined }[]
+  /** The fields that are written, or `row`. */
+  returns: string[] | 'row'
+}
+
+export class TablePair {
+  readonly table: CountedTable
+  readonly back: CountedTable
+  /** The present name of each column that still exists. */
+  readonly columns = new Map<string, string>()
+  /** The temporary table with the keys and the codes of the rows that differ. */
+  readonly changed: string
+  key: readonly string[]
+  /** The column that is the rowid, if the rows are identified by it. */
+  id: string | undefined
+  /** The rows of which something is to be put back. @default all */
+  ranges: readonly RowidRange[] | undefined
+  readonly #lacks: Lacks
+  #hasRowid = false
+  #lastKnownId: string | undefined
+
+  constructor(lacks: Lacks, table: CountedTable, back: CountedTable, number: number) {
+    this.#lacks = lacks
+    this.table = table
+    this.back = back
+    this.key = table.key
+    this.ranges = table.ranges
+    this.changed = `temp.changed${number}`
+    for (const column of table.columns) {
+      const name = lacks.findRenamed(`${table.name} ${column}`) ?? column
+      const found = back.columns.find((one) => isSameName(one, name))
+      if (found !== undefined) this.columns.set(column, found)
+    }
+  }
+
+  get isWhole(): boolean {
+    return this.#lacks.selects([this.table.name])
+  }
+
+  /** The selected columns that still exist, other than those of the key. */
+  get fields(): string[] {
+    return this.#values.filter((one) => this.#lacks.selects([this.table.name], one))
+  }
+
+  get #values(): string[] {
+    return [...this.columns.keys()].filter((one) => !this.key.includes(one))
+  }
+
+  get present(): string {
+    return `back.${quoted(this.back.name)}`
+  }
+
+  itemOf(field?: string): Item {
+    return { unit: 'row', subject: this.table.name, field }
+  }
+
+  /** Finds out how the rows are identified. Returns false if the present table does not identify them in the same way. */
+  identify(database: DatabaseSync): boolean {
+    const { name, key, nullable } = this.table
+    const has = (query: string, ...values: string[]): boolean => database.prepare(query).get(...values) !== undefined
+    this.#hasRowid = has("SELECT 1 FROM pragma_table_list(?) WHERE schema = 'main' AND NOT wr", name)
+    const lacksKey = (column: string): boolean =>
+      nullable.includes(column) && has(`SELECT 1 FROM main.${quoted(name)} WHERE ${quoted(column)} IS NULL`)
+    if (key.length === 0 || key.some(lacksKey)) {
+      this.key = [ROWID]
+      this.id = ROWID
+      this.columns.set(ROWID, ROWID)
+      return true
+    }
+    const isInteger = has("SELECT 1 FROM pragma_table_info(?, 'main') WHERE pk AND upper(type) = 'INTEGER'", name)
+    if (this.#hasRowid && isInteger && key.length === 1) this.id = key[0]
+    const present = key.map((column) => this.columns.get(column)).toSorted()
+    return this.back.unique.some((one) => one.join() === present.join())
+  }
+
+  was(column: string): string {
+    return `x.${quoted(column)}`
+  }
+
+  now(column: string, alias = 'y'): string {
+    return `${alias}.${quoted(this.columns.get(column)!)}`
+  }
+
+  /** Returns the condition that a row of the present table, or of that in `since`, is the earlier row `x`. */
+  matches(alias = 'y'): string {
+    return this.key.map((column) => `${this.now(column, alias)} = +${this.was(column)}`).join(' AND ')
+  }
+
+  /** The rows `c` of `changed`, each with its earlier row `x`. */
+  get withEarlier(): string {
+    const on = this.key.map((column, at) => `${this.was(column)} = c.k${at}`).join(' AND ')
+    return `${this.changed} c CROSS JOIN main.${quoted(this.table.name)} x ON ${on}`
+  }
+
+  /** Returns the condition that the id of the earlier row `x`, if the present has it, may belong to another row. */
+  findDoubt(database: DatabaseSync): string {
+    const { ids, overwrite } = this.#lacks.selection
+    if (this.id === undefined || ids === 'same') return '0'
+    const id = this.was(this.id)
+    if (this.#lastKnownId === undefined) {
+      // The operator has said that the values which are overwritten are wrong, so they are no evidence.
+      const wrong = overwrite === true && ids === undefined ? this.fields : []
+      const query = `SELECT CAST(${id} AS TEXT) AS id FROM main.${quoted(this.table.name)} x CROSS JOIN ${this.present} y
+        ON ${this.matches()} WHERE NOT ${this.#isAltered(wrong)} ORDER BY ${id} DESC LIMIT 1`
+      this.#lastKnownId = (database.prepare(query).get()?.['id'] as string | undefined) ?? BELOW_ALL
+    }
+    // Selecting a column says that the rows are still there, so at least one of them is not a later row.
+    const isSaidToBeThere = this.#lastKnownId === BELOW_ALL && !this.isWhole && this.fields.length > 0
+    return isSaidToBeThere ? '0' : `${id} > ${this.#lastKnownId}`
+  }
+
+  /** Returns the condition that the rows `x` and `y` have different values, other than blank ones, outside of some columns. */
+  #isAltered(ignored: readonly string[] = []): string {
+    const differs = (was: string, now: string): string =>
+      `NOT (${isEqual(was, now)} OR ${isBlank(was)} OR ${isBlank(now)})`
+    const columns = this.#values.filter((one) => !ignored.includes(one))
+    return `(${['0', ...columns.map((one) => differs(this.was(one), this.now(one)))].join(' OR ')})`
+  }
+
+  /** Fills the table `changed`. */
+  findChanged(database: DatabaseSync): void {
+    const hasSince = this.#lacks.selection.unchangedSince !== undefined
+    const isGone = (alias: string): string => `${this.now(this.key[0]!, alias)} IS NULL`
+    const codeOf = (field: string): string => {
+      const was = this.was(field)
+      const now = this.now(field)
+      const code = `CASE WHEN ${isEqual(was, now)} THEN '.'
+        WHEN ${isBlank(was)} THEN iif(${isBlank(now)} OR ${Number(!this.#lacks.takes('differing'))}, '.', 'd')
+        WHEN ${isBlank(now)} THEN 'b' ELSE 'd' END`
+      return hasSince
+        ? `iif(${isGone('z')} OR NOT ${isEqual(now, this.now(field, 'z'))}, upper(${code}), ${code})`
+        : code
+    }
+    const missing = hasSince ? `iif(${isGone('z')}, 'm', 'M')` : "'m'"
+    const keys = this.key.map((column, at) => `${this.was(column)} AS k${at}`)
+    const differs = this.fields.map((one) => `NOT ${isEqual(this.was(one), this.now(one))}`)
+    database.exec(`CREATE TABLE ${this.changed} AS
+      SELECT ${keys.join()}, ${this.#hasRowid ? this.was(ROWID) : 'NULL'} AS position,
+        iif(${isGone('y')}, ${missing}, concat(${['NULL', ...this.fields.map(codeOf)].join()})) AS code,
+        NOT ${isGone('y')} AND ${this.findDoubt(database)} AS isDoubtful
+      FROM ${rowsOf('main', { ...this.table, ranges: this.ranges })} LEFT JOIN ${this.present} y ON ${this.matches()}
+        ${hasSince ? `LEFT JOIN since.${quoted(this.back.name)} z ON ${this.matches('z')}` : ''}
+      WHERE iif(${isGone('y')}, ${Number(this.isWhole)}, ${['0', ...differs].join(' OR ')})`)
+    if (this.id === ROWID) this.#dropMoved(database)
+    else if (this.id !== undefined) this.#dropRenumbered(database, this.id)
+    // If a missing row returned, the doubtful rows before it would no longer be the last ones.
+    if (this.#lacks.selection.ids === undefined)
+      database.exec(`UPDATE ${this.changed} SET isDoubtful = 1
+        WHERE code = 'm' AND k0 > (SELECT min(k0) FROM ${this.changed} WHERE isDoubtful)`)
+  }
+
+  #contentsOf(side: 'was' | 'now'): string {
+    return `concat_ws(',', ${['0', ...this.#values.map((one) => `quote(${this[side](one)})`)].join()})`
+  }
+
+  /** A row without a key may still exist, because `VACUUM`, a migration or a recovery has given it another rowid. */
+  #dropMoved(database: DatabaseSync): void {
+    database.exec(`WITH
+      candidate AS MATERIALIZED (SELECT c.rowid AS id, ${this.#contentsOf('was')} AS contents FROM ${this.withEarlier}),
+      counted AS (SELECT ${this.#contentsOf('was')} AS contents, 1 AS side FROM main.${quoted(this.table.name)} x
+        UNION ALL SELECT ${this.#contentsOf('now')}, -1 FROM ${this.present} y),
+      lost AS (SELECT contents, sum(side) AS count FROM counted WHERE contents IN (SELECT contents FROM candidate) GROUP BY 1),
+      ranked AS (SELECT id, contents, row_number() OVER (PARTITION BY contents) AS rank FROM candidate)
+      DELETE FROM ${this.changed} WHERE rowid IN (SELECT id FROM ranked JOIN lost USING (contents) WHERE rank > count)`)
+  }
+
+  /** An earlier recovery may have returned a row under a new id. The row that has its old id is then another one. */
+  #dropRenumbered(database: DatabaseSync, id: string): void {
+    const highest = `SELECT max(${quoted(id)}) FROM main.${quoted(this.table.name)}`
+    const later = `SELECT ${this.#contentsOf('now')} FROM ${this.present} y WHERE ${this.now(id)} > (${highest})`
+    database.exec(`DELETE FROM ${this.changed} WHERE rowid IN (SELECT c.rowid FROM ${this.withEarlier}
+      CROSS JOIN ${this.present} y ON ${this.matches()} WHERE ${this.#isAltered()} AND ${this.#contentsOf('was')} IN (${later}))`)
+  }
+
+  judge(code: string, isDoubtful: boolean): Verdict {
+    const isReplaced = isDoubtful && this.#lacks.selection.ids === 'reused'
+    if (isReplaced && !this.isWhole) return { found: [], returns: [] }
+    const missing = { field: undefined, kind: 'missing' } as const
+    if (code === 'M') return { found: [{ ...missing, stays: 'edited' }], returns: [] }
+    if (code === 'm' && isDoubtful) return { found: [missing], returns: [] }
+    if (code === 'm' || isReplaced) return { found: [missing], returns: 'row' }
+    const found = this.fields.flatMap((field, at): Verdict['found'] => {
+      const kind = KINDS[code[at]!.toLowerCase()]
+      if (kind === undefined) return []
+      if (!this.#lacks.takes(kind)) return [{ field, kind, stays: 'differing' }]
+      if (KINDS[code[at]!] === undefined) return [{ field, kind, stays: 'edited' }]
+      return [{ field, kind, stays: isDoubtful ? 'doubtful' : undefined }]
+    })
+    return { found, returns: found.flatMap(({ field, stays }) => (stays === undefined ? field! : [])) }
+  }
+
+  /** Counts what the present lacks, and narrows `ranges` to the rows of which something is to be put back. */
+  survey(database: DatabaseSync): void {
+    this.findChanged(database)
+    const groups = database
+      .prepare(`SELECT code, isDoubtful, count(*) AS count FROM ${this.changed} GROUP BY 1, 2`)
+      .all()
+    const due: string[] = []
+    for (const { code, isDoubtful, count } of groups as { code: string; isDoubtful: number; count: number }[]) {
+      const { found, returns } = this.judge(code, isDoubtful === 1)
+      const group = `c.code = '${code}' AND c.isDoubtful = ${isDoubtful}`
+      if (returns.length > 0) due.push(`'${code}${isDoubtful}'`)
+      const mayBeReplaced = isDoubtful === 1 && this.isWhole && returns !== 'row'
+      if (mayBeReplaced) this.#lacks.of(this.itemOf()).doubtful += count
+      for (const { field, kind, stays } of found) {
+        const lack = this.#lacks.of(this.itemOf(field))
+        lack[kind] += count
+        if (stays === 'edited' || stays === 'doubtful') lack[stays] += count
+        if (lack.examples.length < MAX_EXAMPLES)
+          lack.examples = [...lack.examples, ...this.#listExamples(database, group, field)].slice(0, MAX_EXAMPLES)
+      }
+    }
+    this.ranges = due.length === 0 ? [] : this.#listRanges(database, `c.code || c.isDoubtful IN (${due.join()})`)
+    database.exec(`DROP TABLE ${this.changed}`)
+  }
+
+  #listExamples(database: DatabaseSync, group: string, field: string | undefined): string[] {
+    const literal = (value: string): string => `substr(quote(${value}), 1, 80)`
+    const list = (columns: readonly string[]): string =>
+      `concat_ws(', ', ${['NULL', ...columns.map((one) => literal(this.was(one)))].join()})`
+    const what =
+      field === undefined
+        ? `' is missing: ' || substr(${list(this.#values)}, 1, 160)`
+        : `': ' || ${literal(this.was(field))} || ' is now ' || ${literal(this.now(field))}`
+    const query = `SELECT 'the row ' || ${list(this.key)} || ${what} AS example
+      FROM ${this.withEarlier} LEFT JOIN ${this.present} y ON ${this.matches()} WHERE ${group} LIMIT ${MAX_EXAMPLES}`
+    return database
+      .prepare(query)
+      .all()
+      .map(({ example }) => String(example))
+  }
+
+  #listRanges(database: DatabaseSync, condition: string): RowidRange[] | undefined {
+    if (!this.#hasRowid) return undefined
+    const numbered = `SELECT position, position - row_number() OVER (ORDER BY position) AS run FROM ${this.changed} c WHERE ${condition}`
+    const query = `SELECT min(position) - 1, max(position) FROM (${numbered}) GROUP BY run LIMIT ${MAX_RANGES + 1}`
+    const ranges = database.prepare(query, { readBigInts: true, returnArrays: true }).all()
+    return ranges.length > MAX_RANGES ? undefined : (ranges as unknown as RowidRange[])
+  }
+}
+
+/** The unary plus removes a column's affinity, so that '007' differs from 7. */
+const isEqual = (one: string, other: string): string => `(+${one} IS +${other} COLLATE BINARY)`
+
+export const countRows = (database: DatabaseSync, table: string, condition = '1'): number =>
+  queryCounts(database, ['count(*)'], `FROM main.${quoted(table)} NOT INDEXED WHERE ${condition}`)[0]!
