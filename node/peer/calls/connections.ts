@@ -59,7 +59,10 @@ export class Calls {
     this.#head = init.head ?? (() => undefined)
     this.#headSeen = init.headSeen ?? (() => undefined)
     const idleMs = init.idleMs ?? WIRE_IDLE_MS
-    this.#endSweeps = repeat(idleMs / 4, () => this.#closeIdle(idleMs))
+    this.#endSweeps = repeat(idleMs / 4, () => {
+      this.#closeIdle(idleMs)
+      for (const server of this.#servers) server.enforceTicket()
+    })
   }
 
   /**

@@ -178,16 +178,25 @@ export class CallServer {
     await this.#wire.close()
   }
 
+  /** Aborts the wire if its calls have outlived the ticket (SPEC A7). A refusal would claim that they have had no effect. */
+  enforceTicket(): void {
+    if (this.#calls.size === 0 || this.#init.admit(this.#wire.peer, this.#ticket) === undefined) return
+    this.#abort("the caller's ticket is no longer valid")
+  }
+
   #read(chunk: Uint8Array): void {
     try {
       this.#reader.push(chunk)
       for (let payload = this.#reader.next(); payload !== undefined; payload = this.#reader.next())
         this.#receive(readFromCaller(payload), payload.byteLength)
     } catch (error) {
-      const { message } = error as Error
-      this.#wire.abort(message)
-      this.#cancelAll(message)
+      this.#abort((error as Error).message)
     }
+  }
+
+  #abort(reason: string): void {
+    this.#wire.abort(reason)
+    this.#cancelAll(reason)
   }
 
   #receive(frame: FromCaller, bytes: number): void {
@@ -283,7 +292,7 @@ export class CallServer {
       if (this.#isOpen(running)) this.#answer(running, writeReply(running.call, value))
     } catch (error) {
       // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
-      if (this.#isOpen(running)) this.#answer(running, [this.#writeError(running.id, error)])
+      this.#answer(running, [this.#writeError(running.id, error)])
     }
     if (wait.hasBegun) this.#waitingCredit -= running.cost
     else this.#init.queue.end()
@@ -315,11 +324,13 @@ export class CallServer {
 
   #stop(running: RunningCall, error: CallError): void {
     running.signal.abort(error)
-    if (this.#isOpen(running)) this.#answer(running, [this.#writeError(running.id, error)])
+    this.#answer(running, [this.#writeError(running.id, error)])
   }
 
-  /** Sends a response, which also releases the call's credit. */
+  /** Sends a response if the call still needs one, which also releases the call's credit. */
   #answer(running: RunningCall, frame: Parts): void {
+    this.enforceTicket()
+    if (!this.#isOpen(running)) return
     this.#forget(running)
     this.#batch.push(frame)
     if (this.#batch.bytes > MAX_UNREAD_BYTES)

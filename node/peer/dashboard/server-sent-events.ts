@@ -27,6 +27,8 @@ export interface EventsInit extends StatusRequest {
 
 interface Subscriber {
   response: ServerResponse
+  /** Whether the token that opened the stream is still valid (SPEC W4). */
+  mayRead(): boolean
   /** When the subscriber stopped keeping up, or undefined if it is keeping up. */
   blockedSince: number | undefined
   /** The key of the last part of each name that the subscriber was sent. */
@@ -61,7 +63,7 @@ export class Events {
     this.#timeoutMs = timeoutMs
   }
 
-  add(request: IncomingMessage, response: ServerResponse): void {
+  add(request: IncomingMessage, response: ServerResponse, mayRead: () => boolean): void {
     if (this.#subscribers.size >= MAX_SUBSCRIBERS) {
       const detail = `${MAX_SUBSCRIBERS} dashboards are already open for this peer; close one of them`
       return sendProblem(response, { status: 503, title: 'Unavailable', detail, retryAfterMs: 5_000 })
@@ -71,7 +73,7 @@ export class Events {
       response.end()
       return
     }
-    const subscriber: Subscriber = { response, blockedSince: undefined, sent: new Map() }
+    const subscriber: Subscriber = { response, mayRead, blockedSince: undefined, sent: new Map() }
     this.#subscribers.add(subscriber)
     response.on('drain', () => {
       subscriber.blockedSince = undefined
@@ -110,11 +112,12 @@ export class Events {
     this.#timer = setTimeout(() => this.#publish(), Math.max(this.#intervalMs, PAUSE_FACTOR * tookMs)).unref()
   }
 
-  /** Skips the subscribers that do not keep up. */
+  /** Skips the subscribers that do not keep up, and disconnects those that may no longer read. */
   #sendToAll(textFor: (subscriber: Subscriber) => string): void {
     for (const subscriber of this.#subscribers) {
       const { blockedSince, response } = subscriber
-      if (blockedSince === undefined) send(subscriber, textFor(subscriber))
+      if (!subscriber.mayRead()) response.destroy()
+      else if (blockedSince === undefined) send(subscriber, textFor(subscriber))
       else if (performance.now() - blockedSince > this.#timeoutMs) response.destroy()
     }
   }

@@ -30,6 +30,8 @@ export interface HttpServer {
   close(): Promise<void>
 }
 
+type MayRead = (request: FastifyRequest) => boolean
+
 /** Creates a server that does not listen itself, but receives its connections through `accept`. */
 export async function createHttpServer(
   place: Place,
@@ -41,8 +43,10 @@ export async function createHttpServer(
   const app = createApplication({ place, flag: 'http', allowedHosts: peer.allowedHosts, log, headersMs, requestMs: 0 })
   const { server } = app
   limitConnections(server, connections, idleMs)
-  if (!('path' in place)) requireTokens(app, peer)
-  addRoutes(app, peer)
+  // The permissions of a Unix socket already say who may read.
+  const mayRead: MayRead = (request) => 'path' in place || peer.mayRead(readToken(request))
+  requireTokens(app, mayRead)
+  addRoutes(app, peer, mayRead)
   await app.ready()
   // Node starts enforcing request timeouts only after this event.
   server.emit('listening')
@@ -81,18 +85,18 @@ function readToken({ headers, query }: FastifyRequest): string {
   return typeof token === 'string' ? token : (/^Bearer (\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
 }
 
-/** Guards every route that reads the API (SPEC W4). The permissions of a Unix socket already say who may read. */
-function requireTokens(app: FastifyInstance, peer: ObservedPeer): void {
+/** Guards every route that reads the API (SPEC W4). */
+function requireTokens(app: FastifyInstance, mayRead: MayRead): void {
   app.addHook('onRequest', async (request, reply) => {
     const isGuarded = request.method !== 'POST' && request.routeOptions.url?.startsWith('/api/') === true
-    if (!isGuarded || peer.mayRead(readToken(request))) return
+    if (!isGuarded || mayRead(request)) return
     reply.header('www-authenticate', 'Bearer')
     const detail = 'this fleet is private; send the token that "upstart status --verbose" prints when it asks this peer'
     throw new HttpError({ status: 401, title: 'NotAdmitted', detail })
   })
 }
 
-function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
+function addRoutes(app: FastifyInstance, peer: ObservedPeer, mayRead: MayRead): void {
   const { core } = peer
   const events = new Events(peer)
   const abridgedEvents = new Events(peer, { abridged: true })
@@ -121,8 +125,10 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   get('/api/history', () => ({ ...historyOf(core), events: peer.events() }))
   get('/api/matrix', () => matrices(core.log))
   get('/api/schedule', () => peer.status({ abridged: true }).rollouts)
-  get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw))
-  get('/api/events/abridged', (request, reply) => abridgedEvents.add(request.raw, reply.hijack().raw))
+  get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw, () => mayRead(request)))
+  get('/api/events/abridged', (request, reply) =>
+    abridgedEvents.add(request.raw, reply.hijack().raw, () => mayRead(request))
+  )
   route(app, 'POST', '/api/inject', async ({ raw }) => ({ accepted: await upload(raw) }))
   get('/metrics', async (_, reply) => {
     const { Metrics } = await import('./metrics.ts')

@@ -217,10 +217,10 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
   let slowRequests = 0
   const answer = async (request: ControlRequest, client: ControlClient): Promise<Reply> => {
     const share = SLOW_SHARES[request.op]
-    if (share === undefined) return await answerTo(request, handlers, client)
+    if (share === undefined) return await answerIfAdmitted(request, handlers, client)
     if (slowRequests >= share * max) throw busy(slowRequests)
     slowRequests += 1
-    return await answerTo(request, handlers, client).finally(() => slowRequests--)
+    return await answerIfAdmitted(request, handlers, client).finally(() => slowRequests--)
   }
   await wires.serve(CONTROL, (wire) => {
     const timer = new RequestTimer(wire, limits.requestMs ?? 30_000)
@@ -323,38 +323,46 @@ function refusalFrame(error: unknown, handlers: ControlHandlers): Uint8Array {
 export const decodeControlRequest = (payload: Uint8Array): ControlRequest =>
   validated(requestSchema, decode(payload, MAX_REQUEST_ITEMS), 'request', OTHER_RELEASE)
 
+/** These requests carry a signature or a token of their own. The roots are public, and clients need them to verify everything else. */
+const WITHOUT_TICKET = /^(inject-\w+|findings|force-restart|lock|roots)$/
+
+async function answerIfAdmitted(
+  request: ControlRequest,
+  handlers: ControlHandlers,
+  client: ControlClient
+): Promise<Reply> {
+  if (WITHOUT_TICKET.test(request.op)) return await answerTo(request, handlers, client)
+  if (request.op === 'ticket') client.ticket = request.ticket
+  handlers.admit(client)
+  const reply = await answerTo(request, handlers, client)
+  // The ticket may have expired or been revoked while the request was waiting.
+  handlers.admit(client)
+  return reply
+}
+
 async function answerTo(request: ControlRequest, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {
   switch (request.op) {
     case 'ticket':
-      client.ticket = request.ticket
-      handlers.admit(client)
       return { answer: 'accepted', text: 'admitted' }
     case 'status':
     case 'abridged-status':
-      handlers.admit(client)
       return { answer: 'status', status: handlers.status(client, { abridged: request.op === 'abridged-status' }) }
     case 'log-page':
-      handlers.admit(client)
       return { answer: 'log-page', versions: await handlers.logPage(request.head, request.from) }
     case 'history':
-      handlers.admit(client)
       return { answer: 'history', history: await handlers.history() }
     case 'test-notification':
-      handlers.admit(client)
       return { answer: 'tested', ...(await handlers.testNotification(request.token)) }
     case 'findings':
       return { answer: 'findings', findings: handlers.findings(request.proof, client) }
     case 'kept-data':
-      handlers.admit(client)
       return { answer: 'kept-data', kept: (await handlers.keptData?.(request.object, request.version)) ?? null }
     case 'stray-files':
-      handlers.admit(client)
       return {
         answer: 'stray-files',
         found: (await handlers.strayFiles?.(request.object, request.rules)) ?? { files: [] }
       }
     case 'until-changed':
-      handlers.admit(client)
       await handlers.untilChanged?.(request.ms, client)
       return { answer: 'waited' }
     case 'force-restart':
@@ -375,17 +383,13 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'accepted', text: await handlers.injectDirective(request.bytes) }
     case 'inject-root':
       return { answer: 'accepted', text: await handlers.injectRoot(request.bytes) }
-    // No ticket is required. The roots are public, and clients need them to verify everything else.
     case 'roots':
       return { answer: 'roots', roots: handlers.roots(request.after).slice(0, MAX_ROOTS_TOLD) }
     case 'signed':
-      handlers.admit(client)
       return { answer: 'signed', items: (await handlers.signed(request.from)).slice(0, MAX_SIGNED) }
     case 'entry':
-      handlers.admit(client)
       return { answer: 'bytes', bytes: handlers.entry(request.hash) }
     case 'piece':
-      handlers.admit(client)
       return { answer: 'bytes', bytes: await handlers.piece(request.bundle, request.index) }
     case 'lock':
       return { answer: 'accepted', text: await handlers.lock(request.token, request.name, request.change) }

@@ -120,6 +120,35 @@ for (const [name, create] of forms) {
       nodes = []
     })
 
+    /** Starts a call, and then invalidates the ticket that the caller has sent. */
+    async function outliveTicket(method: string, init: Partial<CallsInit> = {}) {
+      const caller = await make({ ticket: () => 'ticket' })
+      const callee = await make(init, false)
+      const gate = Promise.withResolvers<void>()
+      let refusal: CallError | undefined
+      await callee.calls.serve(
+        (received) => serve(callee, gate.promise, received),
+        () => refusal
+      )
+      const result = call(caller, callee, message(method, 'secret'), 5_000)
+      await until('the call runs', () => callee.running.length === 1)
+      refusal = new CallError('Forbidden', 'revoked')
+      return { result, callee, finish: gate.resolve }
+    }
+
+    it('A7: a call that has outlived its ticket gets no result', async () => {
+      const { result, finish } = await outliveTicket('news')
+      finish()
+      await assert.rejects(result, { name: 'OutcomeUnknown' })
+    })
+
+    it('A7: a call that keeps waiting is cancelled once its ticket is invalid', async () => {
+      const { result, callee } = await outliveTicket('hang', { idleMs: 200 })
+      const { signal } = callee.running[0]!
+      await assert.rejects(result, { name: 'OutcomeUnknown' })
+      assert.equal((signal.reason as Error).name, 'Cancelled')
+    })
+
     it('N8: values are returned as they were sent, many at once, in both directions', async () => {
       const a = await make()
       const b = await make()

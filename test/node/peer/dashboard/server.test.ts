@@ -224,7 +224,7 @@ describe('the HTTP API of a peer', function () {
     const observed = { core: EMPTY_CORE, events: () => [], timeline: { samples: [] }, status: readStatus }
     const events = new Events(observed as unknown as ObservedPeer, { intervalMs: 1 })
     try {
-      events.add({ method: 'GET' } as IncomingMessage, response as unknown as ServerResponse)
+      events.add({ method: 'GET' } as IncomingMessage, response as unknown as ServerResponse, () => true)
       await until('the change has been skipped', () => looks > 2)
       response.emit('drain')
       await until('the change arrives', () => written.join().includes('"leaving":"after"'))
@@ -259,7 +259,7 @@ describe('the HTTP API of a peer', function () {
       } as unknown as ObservedPeer,
       { intervalMs: 1, timeoutMs: 50 }
     )
-    events.add({ method: 'GET' } as IncomingMessage, response as unknown as ServerResponse)
+    events.add({ method: 'GET' } as IncomingMessage, response as unknown as ServerResponse, () => true)
     await until('it is let go', () => destroyed)
     events.close()
     assert.equal(written.length, 1)

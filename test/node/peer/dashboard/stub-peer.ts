@@ -73,6 +73,6 @@ export class StubPeer {
   #subscribe(request: IncomingMessage, response: ServerResponse): void {
     this.streams.add(response)
     response.once('close', () => this.streams.delete(response))
-    this.#stream.add(request, response)
+    this.#stream.add(request, response, () => true)
   }
 }

@@ -52,9 +52,21 @@ describe("the dashboard's port of a private fleet", function () {
     assert.equal(response.status, 200)
     assert.ok(!(await response.text()).includes(peer.httpToken!))
     assert.notEqual(headers.authorization, `Bearer ${peer.httpToken}`)
-    const body = { format: 1, fleet: fleet.keys.trust.fleet, sequence: 1, note: '', what: 'revoke' } as const
+    const streams = await Promise.all(
+      ['/api/events', '/api/events/abridged'].map((path) => fetch(new URL(path, peer.http!), { headers }))
+    )
+    const body = { format: 1, fleet: fleet.keys.trust.fleet, sequence: 1, note: 'has left', what: 'revoke' } as const
     await watcher.injectStatement(signStatement({ ...body, peer: watcherId, upTo: 1 }, FAR, [fleet.keys.admission]))
     assert.equal(await codeOf('/api/status', { headers }), 401)
+    const signal = AbortSignal.timeout(20_000)
+    for (const { body: events } of streams) {
+      const chunks: string[] = []
+      const reader = new WritableStream<string>({ write: (chunk) => void chunks.push(chunk) })
+      await assert.rejects(events!.pipeThrough(new TextDecoderStream()).pipeTo(reader, { signal }), {
+        name: 'TypeError'
+      })
+      assert.doesNotMatch(chunks.join(''), /has left/)
+    }
   })
 })
 

@@ -118,6 +118,22 @@ for (const [name, create] of forms) {
       }
     })
 
+    it('A7: a request that has outlived its ticket is refused', async () => {
+      let isRevoked = false
+      const [server, client] = await make(undefined, {
+        ...handlers,
+        admit: () => {
+          if (isRevoked) throw new Refusal('NotAdmitted', 'revoked')
+        },
+        history: async () => {
+          isRevoked = true
+          return { peer: 'x', items: [] }
+        }
+      })
+      const control = await openControl(client, server.peer, server.addresses())
+      await assert.rejects(control.history(), { name: 'NotAdmitted' })
+    })
+
     it('an operator sends requests and pieces, several at once, and receives refusals by name', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
