@@ -124,6 +124,21 @@ describe('the Procfile', () => {
     assert.match(notes, /the worker beat runs on every host.*label: beat=here/)
   })
 
+  it('a server in a Procfile is no worker, and a note says where it belongs', () => {
+    const servers = {
+      redis: 'redis-server --port 6379',
+      db: 'PGDATA=tmp/db exec /usr/lib/postgresql/17/bin/postgres',
+      cache: 'sh -c "mkdir -p tmp && memcached"',
+      elasticsearch: 'docker compose up search'
+    }
+    const clients = { jobs: './jobs --queue redis', 'redis-jobs': 'redis-cli ping && ./jobs' }
+    const lines = Object.entries({ web: './shop', ...servers, ...clients }).map(([type, line]) => `${type}: ${line}`)
+    const { workers, notes } = guess({ Procfile: lines.join('\n') })
+    assert.deepEqual(workers, clients)
+    for (const type of Object.keys(servers))
+      assert.match(notes, new RegExp(`${type} of the Procfile runs a server.*docs/tasks/servers\\.md`))
+  })
+
   it('the release process is the migration once the database is known', () => {
     const Procfile = 'web: ./shop\nrelease: ./prepare'
     assert.equal(guess({ Procfile }, { data: ['shop.db'] }).migrate, './prepare')
