@@ -69,8 +69,8 @@ export function decode(bytes: Uint8Array, maxItems?: number): unknown {
 }
 
 /**
- * Like `decode`, for CBOR from other programs. It also rejects invalid UTF-8, which decoding would silently alter, and counts
- * byte strings as objects, because each of them becomes one.
+ * Like `decode`, for CBOR from other programs. It also rejects invalid UTF-8 and the dates that decoding would silently alter, and
+ * counts byte strings as objects, because each of them becomes one.
  */
 export function decodeForeign(bytes: Uint8Array): unknown {
   check(bytes, true)
@@ -133,7 +133,7 @@ export function decodeFirst(bytes: Uint8Array, maxItems?: number): { value: unkn
 
 const NOTHING = new Uint8Array()
 
-/** The validator behind `check`. One shared instance is enough, because a walk is synchronous and calls no other code. */
+/** The validator behind `check`. One shared instance is enough, because a walk is synchronous and starts no other walk. */
 class Walk {
   #bytes: Uint8Array = NOTHING
   #position = 0
@@ -236,13 +236,15 @@ class Walk {
   }
 
   #tag(tag: number): void {
+    const start = this.#position
     const initial = this.#byte()
     const major = initial >> 5
     const short = initial & 31
-    if (tag === TAG_DATE && (major === 0 || major === 1)) {
-      this.#length(short)
-    } else if (tag === TAG_DATE && major === 7 && short >= 25) {
-      this.#simple(short)
+    const isNumber = major <= 1 || (major === 7 && short >= 25)
+    if (tag === TAG_DATE && isNumber) {
+      if (major === 7) this.#simple(short)
+      else this.#length(short)
+      if (this.#isForeign) this.#checkDate(Number(codec.decode(this.#bytes.subarray(start, this.#position))))
     } else if ((tag === TAG_BIGINT || tag === TAG_NEGATIVE_BIGINT) && major === 2) {
       const length = this.#length(short)
       if (length > MAX_BIGINT_BYTES) this.#refuse('a bigint that is too long')
@@ -250,6 +252,15 @@ class Walk {
     } else {
       this.#refuse(TAGS_OF_CLASSES[tag] ?? `tag ${tag}`)
     }
+  }
+
+  /** An encoder may be off by the last bit when it converts whole milliseconds to seconds. NaN stands for an invalid date. */
+  #checkDate(seconds: number): void {
+    if (Number.isNaN(seconds)) return
+    const ms = new Date(Math.round(seconds * 1000)).getTime()
+    if (Number.isNaN(ms)) this.#refuse('a date that is too far away')
+    const isWhole = Math.abs(ms / 1000 - seconds) <= Math.abs(seconds) * Number.EPSILON
+    if (!isWhole) this.#refuse('a date that is more precise than a millisecond')
   }
 
   #simple(short: number): void {

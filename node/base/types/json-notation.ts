@@ -19,7 +19,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { partsOf } from './type-parts.ts'
 
 /** RFC 3339, with the years beyond 9999 that `toISOString` prints. A time needs its zone, and a day alone begins in UTC. */
-const DATE = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)(?:[T ](?!24)\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d))?$/i
+const DATE = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)(?:[T ](\d\d:\d\d:[0-5]\d)(?:\.(\d{1,3})(\d*))?(Z|[+-]\d\d:\d\d))?$/i
 const LIKE_A_DATE = /^(?:\d{4}|[+-]\d{6})-\d\d-\d\d(?:$|[T ]\d\d:)/i
 const NOT_FINITE: ReadonlySet<unknown> = new Set(['NaN', 'Infinity', '-Infinity'])
 /** The length is limited as it is for a JSON number, because the time to parse an integer grows quadratically. */
@@ -36,6 +36,11 @@ interface Fault {
 const NO_DATE: Fault = {
   problem: 'is declared as a date, but is not a valid date with a time zone',
   fix: 'write it as RFC 3339 requires, like "2030-01-31T12:00:00Z"',
+  path: []
+}
+const TOO_PRECISE: Fault = {
+  problem: 'is more precise than a millisecond, which a date cannot hold',
+  fix: 'round it to milliseconds, or declare it as a string',
   path: []
 }
 const NO_NUMBER: Fault = {
@@ -105,21 +110,29 @@ export function reviveArguments(args: Value[], { parameters, rest }: Signature):
 
 export const readNotation = (value: Value, type: ValueType): Reading => new NotationReader().read(value, type)
 
-/** `Date` alone would turn 30 February into 2 March, so the day is printed again and compared. */
-function readDate(value: Value): Reading {
-  const day = typeof value === 'string' ? DATE.exec(value)?.[1] : undefined
-  if (day === undefined || new Date(day).toJSON()?.startsWith(day) !== true) return reading(value, false, NO_DATE)
-  const date = new Date((value as string).toUpperCase().replace(' ', 'T'))
-  return Number.isNaN(date.getTime()) ? reading(value, false, NO_DATE) : reading(date, true)
+function readWith(parse: () => Value, value: Value, fault: Fault): Reading {
+  try {
+    return reading(parse(), true)
+  } catch (error) {
+    if (error instanceof RangeError || error instanceof SyntaxError) return reading(value, false, fault)
+    throw error
+  }
 }
 
-/** The decoder skips characters that are not Base64, so the result is encoded again and compared. */
+/** `Date` would turn 30 February into 2 March. `Temporal` refuses that, but would change a leap second, so `DATE` has none. */
+function readDate(value: Value): Reading {
+  const found = typeof value === 'string' ? DATE.exec(value) : null
+  if (found === null) return reading(value, false, NO_DATE)
+  const [, day, time = '00:00:00', fraction = '0', finer = '', zone = 'Z'] = found
+  if (/[1-9]/.test(finer)) return reading(value, false, TOO_PRECISE)
+  const text = `${day}T${time}.${fraction}${zone}`
+  return readWith(() => new Date(Temporal.Instant.from(text).epochMilliseconds), value, NO_DATE)
+}
+
+/** Even the strict decoder skips white space. */
 function readBytes(value: Value): Reading {
-  if (!isLikeBytes(value)) return reading(value, false, NO_BYTES)
-  const bytes = Buffer.from(value.base64, 'base64')
-  return bytes.toString('base64') === value.base64
-    ? reading(new Uint8Array(bytes), true)
-    : reading(value, false, NO_BYTES)
+  if (!isLikeBytes(value) || /\s/.test(value.base64)) return reading(value, false, NO_BYTES)
+  return readWith(() => Uint8Array.fromBase64(value.base64, { lastChunkHandling: 'strict' }), value, NO_BYTES)
 }
 
 /** JavaScript prints a large number with rounded digits, which still name exactly that number. */

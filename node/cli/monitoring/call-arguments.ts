@@ -70,9 +70,9 @@ function readArgument(word: string, field: Field, { title }: DeclaredMethod): Va
   if (fitting !== undefined) return fitting.value
   if (parsed instanceof Refusal) throw parsed
   const { value, fault } = readings[0]!
-  const problem = misfitOf(value, type, name)?.text ?? `${name} ${fault?.problem}`
+  const problem = fault ? `${[name, ...fault.path].join('.')} ${fault.problem}` : misfitOf(value, type, name)?.text
   throw new Refusal('Usage', `${title} was not called, because ${problem}`, {
-    fix: `pass ${describeType(type)} instead of ${word === '' ? 'an empty string' : word}`
+    fix: fault?.fix ?? `pass ${describeType(type)} instead of ${word === '' ? 'an empty string' : word}`
   })
 }
 

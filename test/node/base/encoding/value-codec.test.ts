@@ -153,4 +153,18 @@ console.log(JSON.stringify({ ...found, values, sent: Encoded.of(values).value })
     assert.throws(() => encodeArguments(call), { name: 'ApplicationError' })
     assert.throws(() => decodeForeign(Uint8Array.of(0x81, 0x61, 0xff)), { name: 'Malformed' })
   })
+
+  it('N34: a date from another program arrives exactly, or is refused', () => {
+    const decodeDate = (seconds: number): unknown => {
+      const bytes = Buffer.from([0xc1, 0xfb, 0, 0, 0, 0, 0, 0, 0, 0])
+      bytes.writeDoubleBE(seconds, 2)
+      return decodeForeign(bytes)
+    }
+    for (let ms = 1_896_091_200_000; ms < 1_896_091_201_000; ms++)
+      for (const seconds of [ms / 1000, ms * 0.001]) assert.deepEqual(decodeDate(seconds), new Date(ms))
+    assert.equal(String(decodeDate(Number.NaN)), 'Invalid Date')
+    for (const seconds of [1_896_091_200.123456, 1_896_091_200.000001, 0.0001, 9e12, Number.POSITIVE_INFINITY])
+      assert.throws(() => decodeDate(seconds), { name: 'Malformed' }, String(seconds))
+    assert.throws(() => decodeForeign(Buffer.from('c11b7fffffffffffffff', 'hex')), { name: 'Malformed' })
+  })
 })

@@ -75,12 +75,23 @@ describe('N34 the JSON notation of values', () => {
   it('reads the dates of RFC 3339, and a day alone in UTC', () => {
     const dates = {
       '2028-02-29T23:30:00-01:00': '2028-03-01T00:30:00.000Z',
-      '2030-01-31t12:00:00.123456z': '2030-01-31T12:00:00.123Z',
+      '2030-01-31t12:00:00.123000000000z': '2030-01-31T12:00:00.123Z',
       '2030-01-31 12:00:00+00:00': '2030-01-31T12:00:00.000Z',
       '0001-01-31': '0001-01-31T00:00:00.000Z'
     }
     for (const [text, instant] of Object.entries(dates))
       assert.deepEqual(sendBack('a: Date', text), [new Date(instant)])
+  })
+
+  it('refuses a time that is more precise than a millisecond', () => {
+    for (const fraction of ['1234', '000001', '1230000000001'])
+      for (const type of ['Date', 'Date | null'])
+        assert.throws(() => sendBack(`a: ${type}`, `2030-01-31T12:00:00.${fraction}Z`), {
+          code: 'Malformed',
+          message: /argument a is more precise than a millisecond/
+        })
+    const text = '2030-01-31T12:00:00.1234Z'
+    assert.deepEqual(sendBack('a: Date | string', text), [text])
   })
 
   it('refuses anything else where a date is declared, and names the place', () => {

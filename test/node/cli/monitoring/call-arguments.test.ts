@@ -61,7 +61,8 @@ describe('the arguments of upstart call', () => {
       ['set', ['1', 'huge'], /pass small or 2 instead of huge/],
       ['tag', ['1.5'], /pass an integer/],
       ['order', ['{}'], /line\.cents is missing/],
-      ['order', ['{"cents":1,"scan":{"base64":"?"}}'], /line\.scan is not of type bytes/],
+      ['order', ['{"cents":1,"scan":{"base64":"?"}}'], /line\.scan is declared as bytes.*write it like/],
+      ['order', ['{"cents":1,"due":["2030-01-31T12:00:00.0001Z"]}'], /line\.due\.0 is more precise.*round it/],
       ['order', ['{cents:1}'], /not valid JSON/]
     ] as const)
       assert.throws(() => read(method, [...words]), { name: 'Usage', message })
