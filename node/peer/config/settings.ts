@@ -417,7 +417,7 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'SERVICE|WHERE',
       about:
-        "service or address of a --proxy that clients reach directly; X-Forwarded-For is set to the client's address, and Forwarded, X-Real-IP and Client-IP are removed",
+        "service or address of a --proxy that clients reach directly; X-Forwarded-For is set to the client's address, and other headers that name an address are removed",
       otherwise: 'the address of a connection from another host is appended'
     }),
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {

@@ -25,7 +25,7 @@ describe("a client's address", () => {
       pass('x-forwarded-for: 10.0.0.1', 'Accept: */*', 'X-Forwarded-For: 10.0.0.2', 'X-Forwarded-For:'),
       head('Accept: */*', 'X-Forwarded-For: 10.0.0.1, 10.0.0.2, 192.0.2.7')
     )
-    for (const name of ['X-Real-IP', 'X_Real_IP', 'Client-IP', 'X_Forwarded_For'])
+    for (const name of ['X-Real-IP', 'X_Real_IP', 'Client-IP', 'X_Forwarded_For', 'X.Real.IP'])
       assert.equal(pass(`${name}: 10.0.0.1`), head('X-Forwarded-For: 192.0.2.7'), name)
     assert.equal(pass('Forwarded: for=10.0.0.1;by="'), head('X-Forwarded-For: 192.0.2.7'))
     assert.equal(
@@ -38,6 +38,24 @@ describe("a client's address", () => {
     const proxied = head('X-Forwarded-For: 10.0.0.1', 'X-Real-IP: 10.0.0.1')
     for (const address of ['127.0.0.1', '127.8.0.2', '::1', undefined])
       assert.equal(appendForwardedFor(proxied, address), proxied)
+  })
+
+  it('is the only one that a service gets from a direct client, however a claim is spelled', () => {
+    const names = `X-Forwarded-For Forwarded X-Forwarded Forwarded-For X-Original-Forwarded-For X-Real-IP Client-IP X-Client-IP
+      True-Client-IP X-Cluster-Client-IP Fastly-Client-IP Fly-Client-IP WL-Proxy-Client-IP CF-Connecting-IP CF-Connecting-IPv6
+      DO-Connecting-IP Cf-Pseudo-IPv4 X-AppEngine-User-IP X-Azure-ClientIP X-Envoy-External-Address CloudFront-Viewer-Address Via`
+    for (const name of names.split(/\s+/))
+      for (const spelled of [name, name.replace('-', '_'), name.replaceAll('-', '_'), name.replaceAll('-', '.')]) {
+        const passed = overwriteForwardedFor(head(`${spelled}: 10.0.0.1`, `${spelled}:10.0.0.2`), '192.0.2.7')
+        assert.equal(passed, head('X-Forwarded-For: 192.0.2.7'), spelled)
+      }
+    const others = ['X-Forwarded-Proto: https', 'X-Client-Id: 1', 'X-Trivia: 1', 'X-Note: client-ip: 1']
+    assert.equal(overwriteForwardedFor(head(...others), undefined), head(...others))
+  })
+
+  it('stays in the header of a CDN unless clients reach the listener directly', () => {
+    const proxied = head('CF-Connecting-IP: 10.0.0.1')
+    assert.equal(appendForwardedFor(proxied, '192.0.2.7'), proxied)
   })
 
   it('is removed without a replacement if a direct client uses a Unix socket', () => {

@@ -433,7 +433,7 @@ describe('requests that pass through', () => {
   })
 
   it('Y26 a listener that clients reach directly replaces every claim about their address', async () => {
-    const names = ['X-Forwarded-For', 'x_forwarded_for', 'X-Forwarded-For', 'Forwarded', 'X-Real-IP', 'Client-IP']
+    const names = ['X-Forwarded-For', 'x_forwarded_for', 'X-Forwarded-For', 'Forwarded', 'X-Real-IP', 'True-Client-IP']
     const claims = names.map((name) => `${name}: 198.51.100.7\r\n`).join('')
     for (const value of ['A', '127.0.0.1:0', 'B']) {
       const seen: string[] = []
