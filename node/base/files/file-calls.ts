@@ -2,9 +2,9 @@
  * System calls that Node does not expose: extended attributes, sparse file lookups, reflinks, `syncfs`, locks and inotify. They
  * require 64-bit Linux and either the `koffi` package or Node's FFI module. Without them, copies lose their extended attributes.
  */
-import { createRequire } from 'node:module'
 import { constants } from 'node:os'
 import { getSystemErrorName } from 'node:util'
+import { findKoffi } from '../os/c-library.ts'
 
 export interface FileCalls {
   /** Returns the names of a file's extended attributes, or an empty list if the file system does not support them. */
@@ -108,14 +108,6 @@ interface Library {
   syncFileSystem(descriptor: number): Promise<boolean>
 }
 
-type Call = ((...args: unknown[]) => number) & {
-  async(...args: unknown[]): void
-}
-interface Koffi {
-  load(library: null): { func(definition: string): Call }
-  errno(): number
-}
-
 let calls: FileCalls | null | undefined
 
 export function fileCalls(): FileCalls | undefined {
@@ -135,13 +127,8 @@ function mapFunctions<To>(change: (name: Name) => To): Record<Name, To> {
 }
 
 function loadWithKoffi(): Library | undefined {
-  let koffi: Koffi
-  try {
-    koffi = createRequire(import.meta.url)('koffi') as Koffi
-  } catch {
-    // The optional package is not installed, or has no build for this system.
-    return undefined
-  }
+  const koffi = findKoffi()
+  if (koffi === undefined) return undefined
   const system = koffi.load(null)
   const types = { int32: 'int32_t', int64: 'int64_t', buffer: 'void *' }
   const definitionOf = (name: Name): string => {

@@ -8,21 +8,30 @@ import { getSystemErrorName } from 'node:util'
  */
 export type CallC = (definition: string, ...args: unknown[]) => unknown
 
+type CFunction = ((...args: unknown[]) => number) & { async(...args: unknown[]): void }
+
 interface Koffi {
-  load(library: null): { func(definition: string): (...args: unknown[]) => unknown }
+  load(library: string | null): { func(definition: string): CFunction }
   errno(): number
+}
+
+/** @throws Error if the optional package is not installed, or has no build for this system */
+export const requireKoffi = (): Koffi => createRequire(import.meta.url)('koffi') as Koffi
+
+/** Like `requireKoffi`, for callers that can do without the package. */
+export function findKoffi(): Koffi | undefined {
+  try {
+    return requireKoffi()
+  } catch {
+    return undefined
+  }
 }
 
 let loaded: CallC | null | undefined
 
 function load(): CallC | null {
-  let koffi: Koffi
-  try {
-    koffi = createRequire(import.meta.url)('koffi') as Koffi
-  } catch {
-    // The optional package is not installed, or has no build for this system.
-    return null
-  }
+  const koffi = findKoffi()
+  if (koffi === undefined) return null
   const system = koffi.load(null)
   const functions = new Map<string, (...args: unknown[]) => unknown>()
   return (definition, ...args) => {

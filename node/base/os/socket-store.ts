@@ -3,10 +3,10 @@
  * nor inspect a descriptor without taking it over, so this module calls libsystemd and the C library through the optional package
  * koffi.
  */
-import { createRequire } from 'node:module'
 import { SocketAddress } from 'node:net'
 import { endianness } from 'node:os'
 import { getSystemErrorName, promisify } from 'node:util'
+import { requireKoffi } from './c-library.ts'
 import { formatAddress } from './listening-ports.ts'
 
 /** All addresses have the form `IP:PORT` or `unix:PATH`. The methods throw if the system reports an error. */
@@ -20,12 +20,6 @@ export interface SocketStore {
   remove(address: string): void
   /** Resolves when systemd has processed the earlier requests. */
   flush(): Promise<void>
-}
-
-type Call = ((...args: unknown[]) => number) & { async(...args: unknown[]): void }
-interface Koffi {
-  load(library: string | null): { func(definition: string): Call }
-  errno(): number
 }
 
 /** The constants of Linux. */
@@ -67,7 +61,7 @@ export async function releaseStoredSockets({ LISTEN_PID, LISTEN_FDNAMES }: NodeJ
 
 /** @throws Error if koffi or libsystemd cannot be loaded */
 export function openSocketStore(): SocketStore {
-  const koffi = createRequire(import.meta.url)('koffi') as Koffi
+  const koffi = requireKoffi()
   const system = koffi.load(null)
   const systemd = koffi.load('libsystemd.so.0')
   const getsockname = system.func('int getsockname(int, void *, void *)')
