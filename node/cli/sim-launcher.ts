@@ -5,9 +5,10 @@
 
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { constants, totalmem } from 'node:os'
+import { totalmem } from 'node:os'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { getHeapStatistics } from 'node:v8'
 import { Refusal } from '../../src/errors.ts'
 import { LOADING, sharingCompiled } from '../base/startup/loading.ts'
@@ -66,7 +67,7 @@ async function runSimulator(args: readonly string[]): Promise<number> {
   try {
     return await new Promise((resolve, reject) => {
       child.on('error', reject)
-      child.on('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal!]))
+      child.on('exit', (code, signal) => resolve(code ?? convertProcessSignalToExitCode(signal!)))
     })
   } finally {
     process.off('SIGTERM', forward).off('SIGINT', forward)

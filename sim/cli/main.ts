@@ -1,5 +1,5 @@
 /** The entry point of the simulator. All I/O happens in the command-line code; a simulation run itself performs none (SPEC M1). */
-import { constants } from 'node:os'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { simulate } from './command-line.ts'
 
 // Ignore EPIPE, so that `upstart sim … | head` still exits with the result of the runs.
@@ -19,7 +19,7 @@ const interruption = new AbortController()
 /** The handlers stay, because Ctrl-C arrives twice: from the terminal and from the launcher. */
 function catchInterruption(): AbortSignal {
   for (const signal of ['SIGINT', 'SIGTERM'] as const)
-    process.on(signal, () => interruption.abort(128 + constants.signals[signal]))
+    process.on(signal, () => interruption.abort(convertProcessSignalToExitCode(signal)))
   return interruption.signal
 }
 

@@ -47,7 +47,7 @@ export function parseDays(text: string): number[] | undefined {
 
 export function isTimeZone(name: string): boolean {
   try {
-    new Intl.DateTimeFormat('en', { timeZone: name })
+    offsetAt(0, name)
     return true
   } catch {
     return false
@@ -57,34 +57,30 @@ export function isTimeZone(name: string): boolean {
 export const noTimeZone = (name: string): string =>
   `there is no time zone "${name}"; use a name like "Europe/Berlin" or "UTC"`
 
-/** Creating a format takes much longer than using it, and a trace has many dates. */
-const FORMATS = new Map<string, Intl.DateTimeFormat>()
+/** Creating a format takes much longer than finding an offset, and a trace has many dates. */
+const ZONE_IDS = new Map<string, string>()
+
+/** `Temporal` does not know the older names of zones, such as PST. */
+const resolveZone = (timeZone: string): string => new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone
 
 /** Returns a time zone's offset from UTC at a given time, in milliseconds. */
 function offsetAt(atMs: number, timeZone: string): number {
-  const parts = { year: 'numeric', month: 'numeric', day: 'numeric', hour: 'numeric', minute: 'numeric' } as const
-  const format = FORMATS.get(timeZone) ?? new Intl.DateTimeFormat('en', { ...parts, timeZone, hourCycle: 'h23' })
-  FORMATS.set(timeZone, format)
-  const at = Object.fromEntries(format.formatToParts(atMs).map(({ type, value }) => [type, Number(value)]))
-  return (
-    Date.UTC(at['year']!, at['month']! - 1, at['day']!, at['hour']!, at['minute']!) - Math.floor(atMs / 60_000) * 60_000
-  )
+  const id = ZONE_IDS.getOrInsertComputed(timeZone, resolveZone)
+  return Temporal.Instant.fromEpochMilliseconds(atMs).toZonedDateTimeISO(id).offsetNanoseconds / 1e6
 }
 
 const HOUR_MS = 3_600_000
-/** The offset of each time zone and hour that has been asked for, or NaN if it changes within that hour. */
-const OFFSETS = new Map<string, number>()
+/** The offset of each time zone and hour that has been asked for, or undefined if it changes within that hour. */
+const OFFSETS = new Map<string, number | undefined>()
 
-/** Returns the same as `offsetAt`, which would take most of the time of reading a trace. */
+/** Returns the same as `offsetAt`, which would take half of the time of parsing a trace's dates. */
 function findOffset(atMs: number, timeZone: string): number {
   const hour = Math.floor(atMs / HOUR_MS)
-  const key = `${hour} ${timeZone}`
-  if (!OFFSETS.has(key)) {
+  const known = OFFSETS.getOrInsertComputed(`${hour} ${timeZone}`, () => {
     const first = offsetAt(hour * HOUR_MS, timeZone)
-    OFFSETS.set(key, first === offsetAt((hour + 1) * HOUR_MS - 1, timeZone) ? first : Number.NaN)
-  }
-  const offset = OFFSETS.get(key)!
-  return Number.isNaN(offset) ? offsetAt(atMs, timeZone) : offset
+    return first === offsetAt((hour + 1) * HOUR_MS - 1, timeZone) ? first : undefined
+  })
+  return known ?? offsetAt(atMs, timeZone)
 }
 
 /** Parses a local time such as 2026-12-21 20:00 into Unix milliseconds. A string with its own UTC offset is passed to `parseTime`. */

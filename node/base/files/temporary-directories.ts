@@ -3,8 +3,9 @@
  * data, so they are cleaned up no matter how the command exits, unless it is killed with SIGKILL.
  */
 import { mkdtempSync } from 'node:fs'
-import { constants, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { removeTree, removeTreeSync } from './removed-trees.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
@@ -23,7 +24,7 @@ let onFirstSignal: (() => void) | undefined
 function interrupted(signal: NodeJS.Signals): void {
   // If there is another signal handler, such as a test runner's, let that handler exit the process.
   if (onFirstSignal === undefined && process.listenerCount(signal) > 1) return
-  const end = onFirstSignal ?? (() => process.exit(128 + constants.signals[signal]))
+  const end = onFirstSignal ?? (() => process.exit(convertProcessSignalToExitCode(signal)))
   onFirstSignal = undefined
   end()
 }

@@ -4,8 +4,8 @@
  */
 
 import { spawn } from 'node:child_process'
-import { constants } from 'node:os'
 import { basename, resolve } from 'node:path'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
@@ -310,12 +310,13 @@ async function runCommand(
       if (processes === undefined) resolve(126)
       else waits.waiting(`the command is still running, and cannot be signalled (${error.message})`)
     })
-    child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal!]))
+    child.once('exit', (code, signal) => resolve(code ?? convertProcessSignalToExitCode(signal!)))
   })
   // A shutdown kills the command that has asked for it, so only an exit code shows that there will be no reboot.
   if (options.reboot === true && (code === 0 || child.signalCode !== null)) return { code, hasFailed: false }
   // Ctrl-C reaches both processes, and the exit may be reported first. That signal must not count as a second Ctrl-C.
-  if (code === 128 + constants.signals.SIGINT) await pollUntil(() => wasSignalled, PROCESS_POLL_MS, LATE_SIGNAL_MS)
+  if (code === convertProcessSignalToExitCode('SIGINT'))
+    await pollUntil(() => wasSignalled, PROCESS_POLL_MS, LATE_SIGNAL_MS)
   // A shell reports a step that was killed as 128 plus the number of the signal, of which there are 64.
   const isInterrupted = processes !== undefined && (wasSignalled || (code > 128 && code <= 128 + 64))
   const waitMs = options.exitWaitMs ?? waits.waitMs

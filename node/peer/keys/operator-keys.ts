@@ -103,7 +103,7 @@ export async function readSigner(path: string): Promise<Signer> {
 /** Reads the 32-byte secret of a key file. A client uses it to prove that it owns a ticket. */
 export async function readSeed(path: string): Promise<Uint8Array> {
   const { d } = (await readPrivateKey(path)).export({ format: 'jwk' })
-  return new Uint8Array(Buffer.from(d!, 'base64url'))
+  return Uint8Array.fromBase64(d!, { alphabet: 'base64url' })
 }
 
 /** Reads the public key from either the public or the private key file. */

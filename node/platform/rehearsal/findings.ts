@@ -392,7 +392,7 @@ export function declarationFor(finding: Finding): string | undefined {
 
 /** Compiles a declaration. "*" stands for a path segment or a key, and a field includes the fields inside it. */
 export function toPattern(declaration: string, isField: boolean): RegExp {
-  const parts = declaration.split(/\*+/).map((part) => part.replaceAll(/[^\w]/g, '\\$&'))
+  const parts = declaration.split(/\*+/).map((part) => RegExp.escape(part))
   return new RegExp(`^${parts.join('[^/ ]*')}${isField ? '(?:$|[.[])' : '$'}`)
 }
 

@@ -1,5 +1,5 @@
 /** Implements `upstart run` (SPEC Y40). The peer runs the command, and this process only lends it its streams. */
-import { constants } from 'node:os'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { z } from 'zod'
 import { Refusal } from '../../../../src/errors.ts'
 import {
@@ -58,7 +58,7 @@ async function runOn(target: Target, words: string[], isJson: boolean, terminal:
     const request = { service, words, ...streams.setting, ...(link.isRemote && { pingMs: PING_MS }) }
     return await session.ask('run', request, runResultSchema)
   } catch (cause) {
-    if (typeof givenUpFor === 'string') throw new Exit(128 + constants.signals[givenUpFor])
+    if (typeof givenUpFor === 'string') throw new Exit(convertProcessSignalToExitCode(givenUpFor))
     if (givenUpFor !== undefined) throw givenUpFor
     if (!hasStarted) throw cause
     throw new Refusal('Unreachable', 'the connection to the peer was lost, which ends the task', {

@@ -1,5 +1,5 @@
 /** One command of `upstart run`, or a smoke test, from its admission until none of its processes is left (SPEC Y40). */
-import { constants } from 'node:os'
+import { convertProcessSignalToExitCode } from 'node:util'
 import type { AttachedCommand } from '../../../../peer/process-protocol/command.ts'
 import type { RunResult } from './task-protocol.ts'
 
@@ -42,7 +42,7 @@ export class RunningTask {
     const { object: service, version, number: task } = this.facts
     this.#command = await this.started
     const { code, signal, reason } = await this.#command.ended
-    const exitCode = code ?? 128 + constants.signals[signal ?? 'SIGKILL']
+    const exitCode = code ?? convertProcessSignalToExitCode(signal ?? 'SIGKILL')
     // Only the death of the hosted process, as at the memory limit, leaves neither a code nor a signal.
     const endedBecause = this.#endedBecause ?? (code === null && signal === null ? reason : undefined)
     return { service, version, task, exitCode, ...(endedBecause !== undefined && { endedBecause }) }
