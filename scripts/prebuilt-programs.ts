@@ -45,7 +45,17 @@ const CLIENT = [
   '@libp2p/yamux',
   '@multiformats/multiaddr'
 ]
-const AUTHORING = ['commander', 'yaml', 'smol-toml', 'semver', 'tar-stream', 'it-pipe', 'fast-check', '@babel/parser']
+const AUTHORING = [
+  'commander',
+  'ignore',
+  'yaml',
+  'smol-toml',
+  'semver',
+  'tar-stream',
+  'it-pipe',
+  'fast-check',
+  '@babel/parser'
+]
 const PROGRAMS: Record<PrebuiltName, Program> = {
   daemon: { entry: 'node/cli/upstart-peer/main.ts', included: [...COMMON, 'pino'] },
   command: { entry: 'node/cli/command-line.ts', included: [...COMMON, ...CLIENT, ...AUTHORING] }

@@ -330,9 +330,10 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Run the git command that the message gives, or list the files in `exclude`.'
   },
   UntrackedFiles: {
-    meaning: 'The release would have files that git does not track, and that are neither included nor built.',
+    meaning:
+      'The release would have files that git does not track, and that are neither included nor built. Without git, it would have files that `.gitignore` lists.',
     retry: 'no',
-    fix: 'Move the files away, let git ignore them, or add them to git.'
+    fix: 'Move the files away, let git ignore them, or add them to git. Without git, list them in `include` or `exclude`.'
   },
   FileChanged: {
     meaning: 'A file of the application changed while `deploy` was packing it. Nothing was sent.',

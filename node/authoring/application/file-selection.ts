@@ -108,7 +108,7 @@ export class Selection {
   /** The directories that lead to a listed or an included path. */
   readonly #parents = new Set<string>()
 
-  /** @param checkout undefined if the application is not in git, in which case nothing is ignored */
+  /** @param checkout undefined if the application is not in git, in which case the ignored files are selected too */
   constructor(service: ServiceFile, checkout: Checkout | undefined, commit: string | undefined) {
     this.#service = service
     this.#checkout = checkout

@@ -27,16 +27,16 @@ export class Listing {
   /** The submodules that have another commit than the recorded one. */
   readonly movedSubmodules: string[] = []
 
-  /** Adds the listing of a subdirectory. */
-  add(directory: string, inner: Listing): void {
+  /** Adds the listing of a subdirectory. No file of an untracked clone counts as tracked, whatever the clone itself says. */
+  add(directory: string, inner: Listing, isTracked = true): void {
     for (const [path, file] of inner.committed) this.committed.set(`${directory}/${path}`, file)
-    for (const [path, isTracked] of inner.unignored) this.unignored.set(`${directory}/${path}`, isTracked)
+    for (const [path, isKnown] of inner.unignored) this.unignored.set(`${directory}/${path}`, isTracked && isKnown)
     this.movedSubmodules.push(...inner.movedSubmodules.map((path) => `${directory}/${path}`))
   }
 }
 
 /** Git would apply none of the patterns of such a file, so the release would ship what its author meant to exclude. */
-function refuseMisread(file: string): void {
+export function refuseMisread(file: string): void {
   if (!isFile(file) || !/\0|\r(?!\n|$)/.test(readFileSync(file, 'latin1'))) return
   throw new Refusal('Malformed', `git cannot read ${file}, because it is in UTF-16 or has lone carriage returns`, {
     fix: 'save it as UTF-8, with Unix or Windows line ends'
@@ -75,16 +75,17 @@ export async function listFiles(
   const staged = index.map((line) => STAGED.exec(line)!.groups as Record<'tag' | 'mode' | 'path', string>)
   const sparse = new Set(staged.filter(({ tag }) => tag === 'S').map(({ path }) => path))
   const listing = new Listing()
-  const nested = new Set<string>()
+  /** The nested repositories, and whether git tracks them. */
+  const nested = new Map<string, boolean>()
   for (const path of await listUntracked(
     directory,
     staged.map(({ path }) => path)
   )) {
-    if (path.endsWith('/')) nested.add(path.slice(0, -1))
+    if (path.endsWith('/')) nested.set(path.slice(0, -1), false)
     else listing.unignored.set(path, false)
   }
   for (const { mode, path } of staged) {
-    if (mode === MODES.submodule) nested.add(path)
+    if (mode === MODES.submodule) nested.set(path, true)
     else listing.unignored.set(path, true)
   }
   const hasTrueMode = fileMode !== 'false'
@@ -92,11 +93,17 @@ export async function listFiles(
     listing.committed.set(path, { ...entry, directory, path, isSparse: sparse.has(path), hasTrueMode })
     if (entry.mode !== MODES.submodule) listing.unignored.set(path, true)
   }
-  for (const path of [...nested].filter(isWanted)) await addNested(listing, directory, path, isWanted)
+  for (const [path, isTracked] of nested)
+    if (isWanted(path)) listing.add(path, await listNested(listing, directory, path, isWanted), isTracked)
   return listing
 }
 
-async function addNested(listing: Listing, outer: string, path: string, isWanted: (path: string) => boolean) {
+async function listNested(
+  listing: Listing,
+  outer: string,
+  path: string,
+  isWanted: (path: string) => boolean
+): Promise<Listing> {
   const directory = join(outer, path)
   if (!existsSync(join(directory, '.git')))
     throw new UsageRefusal(
@@ -113,7 +120,7 @@ async function addNested(listing: Listing, outer: string, path: string, isWanted
     if (recorded !== (await resolveCommit(directory, 'HEAD'))) listing.movedSubmodules.push(path)
   }
   const commit = recorded && (await resolveCommit(directory, recorded))
-  listing.add(path, await listFiles(directory, commit, (below) => isWanted(`${path}/${below}`)))
+  return await listFiles(directory, commit, (below) => isWanted(`${path}/${below}`))
 }
 
 /** Returns the commit that a work tree must have according to a commit of the same or an enclosing one, if there is any. */

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { isAbsolute, join, normalize } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { formatSome, shortenAtWord } from '../../../src/format.ts'
+import { shortenAtWord } from '../../../src/format.ts'
 import type { RemedyStep } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import { findNeededPrograms } from '../../base/os/shell-line.ts'
@@ -21,6 +21,7 @@ import type { ReleaseFile } from './release-files.ts'
 import { listWorkers, type ServiceFile } from './service-file.ts'
 import { checkAssets } from './shipped-assets.ts'
 import { collectFiles } from './shipped-files.ts'
+import { refuseUnchosen } from './unchosen-files.ts'
 
 export interface ReleaseContents {
   /** Each directory comes before its entries. */
@@ -46,7 +47,6 @@ export interface ReleaseContents {
 
 const SHORT_HASH = 7
 const MAX_SUBJECT = 200
-const MAX_NAMED_FILES = 10
 
 export const shortCommit = (commit: string): string => commit.slice(0, SHORT_HASH)
 
@@ -103,15 +103,6 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
     }
 }
 
-/** A file that merely lies in the checkout may be anything, such as a dump of the production database. */
-function refuseUntracked(paths: readonly string[]): void {
-  if (paths.length === 0) return
-  const problem = `every peer and watcher would get files that git does not track: ${formatSome(paths, MAX_NAMED_FILES)}`
-  throw new Refusal('UntrackedFiles', problem, {
-    fix: 'move them away or list them in .gitignore. To ship a file, run "git add" for it, or list it in "include"'
-  })
-}
-
 /** @param previous undefined for the first release of a service */
 export async function buildContents(
   service: ServiceFile,
@@ -126,10 +117,11 @@ export async function buildContents(
   output.begin?.('reading the files')
   const shipped = await collectFiles(service, checkout, commit?.hash)
   const hasUncommitted = shipped.uncommitted.length > 0
+  const { untracked, ignored } = shipped.unchosen
   // The build's files are remembered before a refusal, because the next build finds them in the work tree.
-  const isAllOfBuild = await build?.claim(commit === undefined ? shipped.untracked : shipped.uncommitted)
+  const isAllOfBuild = await build?.claim(commit === undefined ? untracked : shipped.uncommitted)
   const isChangedByBuild = hasUncommitted && isAllOfBuild ? true : undefined
-  refuseUntracked(shipped.untracked.filter((path) => build?.hasCreated(path) !== true))
+  refuseUnchosen({ untracked: untracked.filter((path) => build?.hasCreated(path) !== true), ignored })
   checkCommands(service, shipped.files)
   const initial = await packInitialFiles(shipped.initial, checkout, previous)
   const files = [...initial.files, ...shipped.files]

@@ -16,6 +16,7 @@ import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
 import { screenSecrets } from './shipped-secrets.ts'
 import { checkVolumeParents, describeVolumes } from './shipped-volumes.ts'
+import { findUnchosen, type UnchosenFiles } from './unchosen-files.ts'
 
 export interface ShippedFiles {
   /** Each directory comes before its entries. */
@@ -23,8 +24,7 @@ export interface ShippedFiles {
   initial: InitialFiles
   /** The paths that differ from the commit. The output of the build is not expected to be committed. */
   uncommitted: string[]
-  /** The shipped files and symlinks that git does not track, and that `include` does not cover. */
-  untracked: string[]
+  unchosen: UnchosenFiles
   notes: string[]
 }
 
@@ -103,17 +103,8 @@ function listNotes(
   ].filter((note) => note !== false)
 }
 
-/** The commands write the service file and extend .gitignore themselves, and neither has anything that the release keeps secret. */
-function listUntracked(service: ServiceFile, { listing, built, symlinks }: Selection, files: ReleaseFile[]): string[] {
-  const shipped = new Set(files.map(({ path }) => path))
-  const paths = [...files.filter(({ type }) => type === 'file'), ...symlinks].map(({ path }) => path)
-  const isOwn = (path: string): boolean => path === basename(service.path) || basename(path) === '.gitignore'
-  const untracked = paths.filter((path) => listing.unignored.get(path) === false && shipped.has(path))
-  return [...new Set(untracked)].filter((path) => !built.has(path) && !isOwn(path))
-}
-
 /**
- * @param checkout undefined if the application is not in git, in which case nothing is ignored
+ * @param checkout undefined if the application is not in git
  * @param commit undefined if there is no commit to compare the files with
  */
 export async function collectFiles(
@@ -142,5 +133,5 @@ export async function collectFiles(
   const initial = await collectInitialFiles(service, selection, left)
   refuseLfsPointers(service, [...files, ...initial.files])
   const all = [...notes, ...listNotes(service, selection, files, left), ...initial.notes, ...screened.notes, ...ofCache]
-  return { files, initial, uncommitted, untracked: listUntracked(service, selection, files), notes: all }
+  return { files, initial, uncommitted, unchosen: findUnchosen(service, selection, files), notes: all }
 }

@@ -94,6 +94,39 @@ describe('a release and its commit', () => {
     assert.deepEqual(list(await build()), ['.gitignore', 'stamp', 'vendor/a.js'])
   })
 
+  it('U31: a nested clone is shipped if it is included or built', async () => {
+    const clone = 'test -e built || git clone --quiet vendor built'
+    commit({ [FILE]: `${BASE}build: ${clone}\ninclude: [vendor]\n` })
+    new Repository(app.path('vendor')).commit('first', { 'a.js': '' })
+    for (const built of [await build(), await build()]) assert.deepEqual(list(built), ['built/a.js', 'vendor/a.js'])
+  })
+
+  it('U31: without git, it refuses an ignored file until "include" or "exclude" names it', async () => {
+    app.write({ '.gitignore': '*.sql\npackages/\nout\n.env\n', 'db/.gitignore': '!schema.sql\n/local\n' })
+    const ignored = ['dump.sql', 'db/local', 'db/rows.sql', 'out/lib/a.js', 'out/map', 'packages/a/a.js', 'packages/b']
+    const others = ['.env', 'UPPER.SQL', 'db/packages', 'db/schema.sql', 'local']
+    app.write(Object.fromEntries([...ignored, ...others].map((path) => [path, ''])))
+    symlinkSync('server.js', app.path('link.sql'))
+    app.write({ [FILE]: `${BASE}include: [out/lib]\n` })
+    const message = /: db\/local, db\/rows\.sql, dump\.sql, out\/map, packages, link\.sql;/
+    await assert.rejects(build(), { name: 'UntrackedFiles', message })
+    app.write({ [FILE]: `${BASE}include: [out, packages]\nexclude: ['/*.sql', /db]\n` })
+    const included = ignored.filter((path) => /^(out|packages)/.test(path))
+    assert.deepEqual(list(await build()), ['.gitignore', 'UPPER.SQL', 'local', ...included])
+  })
+
+  it('U31: without git, a .gitignore that git could not read is refused', async () => {
+    app.write({ '.gitignore': Buffer.from('*.sql\n', 'utf16le'), 'dump.sql': '' })
+    await assert.rejects(build(), { name: 'Malformed' })
+  })
+
+  it('U31: it refuses an ignored file behind a symlink to a directory that is in no repository', async () => {
+    new Repository(join(top, 'plain')).write({ '.gitignore': '*.sql', 'a.js': '', 'dump.sql': '' })
+    symlinkSync('../../plain', app.path('lib'))
+    commit()
+    await assert.rejects(build(), { name: 'UntrackedFiles', message: /: lib\/dump\.sql;/ })
+  })
+
   it('U31: a build may add a file to a directory that an earlier build has created', async () => {
     commit({ [FILE]: `${BASE}build: mkdir -p dist && touch dist/$(ls dist | wc -l)\n` })
     assert.deepEqual(list(await build()), ['dist/0'])
@@ -243,7 +276,7 @@ describe('a release and its commit', () => {
     ])
   })
 
-  it('U31: a submodule is compared with its recorded commit, and a nested repository is not committed', async () => {
+  it('U31: a submodule is compared with its recorded commit, and a nested clone is untracked', async () => {
     const inner = new Repository(app.path('vendor'))
     const linked = new Repository(whole.path('shared'))
     for (const one of [inner, linked]) one.commit('first', { 'a.js': '1' })
@@ -253,6 +286,8 @@ describe('a release and its commit', () => {
     await buildClean()
     for (const one of [inner, linked]) one.commit('second', { 'a.js': '2' })
     new Repository(app.path('cloned')).commit('first', { 'a.js': '' })
+    await assert.rejects(build(), { name: 'UntrackedFiles', message: /does not track: cloned\/a\.js;/ })
+    app.git('-c', 'advice.addEmbeddedRepo=false', 'add', 'cloned')
     await assertDiffers(
       'these submodules are not at their recorded commits: vendor. To return to those, run "git submodule update"',
       'shipped with uncommitted changes: shared/a.js, vendor/a.js',
