@@ -21,7 +21,7 @@ const RELEASES = join(ROOT, 'test/fixtures/releases')
 export const PROGRAMS = join(ROOT, 'test/fixtures/release-programs')
 
 /** The only release that may share a fleet with this one, and the only one whose package is in the checkout. */
-export const PREVIOUS = '0.11.0-a02fc1c5'
+export const PREVIOUS = '0.12.0-a3e1ee82'
 
 const NAMES = [
   '0.1.0-779d497',
@@ -36,6 +36,7 @@ const NAMES = [
   '0.8.0-4f8e6b3e',
   '0.9.0-1ddd5fb0',
   '0.10.0-6dd32237',
+  '0.11.0-a02fc1c5',
   PREVIOUS
 ] as const
 
@@ -80,8 +81,8 @@ function sharePrevious(): string {
 /** Returns the path of the program `upstart-peer` of the previous release. */
 export const previousDaemon = (): string => join(sharePrevious(), 'node/bin/upstart-peer.js')
 
-/** The last commit that has the packages of the releases before the previous one. */
-const WITH_OLDER_PACKAGES = 'a02fc1c5'
+/** Returns the last commit that has the package of a release before the previous one. */
+const findLastCommitWith = (name: string): string => (name === '0.11.0-a02fc1c5' ? 'a3e1ee82' : 'a02fc1c5')
 
 /**
  * Unpacks the package of any release into the subdirectory `package` of a directory.
@@ -92,7 +93,7 @@ export function unpackFromHistory(name: string, directory: string): boolean {
     unpackPrevious(directory)
     return true
   }
-  const object = `${WITH_OLDER_PACKAGES}:test/fixtures/releases/${name}/package.tar.zst`
+  const object = `${findLastCommitWith(name)}:test/fixtures/releases/${name}/package.tar.zst`
   const { status, stdout } = spawnSync('git', ['show', object], { cwd: ROOT, maxBuffer: 2 ** 26 })
   if (status !== 0) return false
   writeFileSync(join(directory, 'package.tar.zst'), stdout)

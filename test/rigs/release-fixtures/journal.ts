@@ -42,7 +42,7 @@ export async function storeJournal(parent: Place, sources: string): Promise<void
   const run = (...args: string[]) => upstart(place, ...args)
   const reaches = (what: string, holds: (status: any) => boolean) => until(what, async () => holds(await run('status')))
   await run('pack', join(sources, 'v1'), '--no-check', ...SIGN)
-  await run('pack', join(sources, 'v2'), '--no-check', '--rehearse', '--parent', 'v1.upgrade', ...SIGN)
+  await run('pack', join(sources, 'v2'), '--no-check', '--parent', 'v1.upgrade', ...SIGN)
   const daemons = new Daemons(place.directory, 'root.json')
   try {
     const port = await startJournal(daemons, () => place)

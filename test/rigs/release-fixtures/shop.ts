@@ -49,6 +49,10 @@ export async function storeShop(fleet: Place, sources: string): Promise<void> {
     writeFileSync(file('shop.news.json'), JSON.stringify(await run('call', 'Queue', 'news', '--at', '1')))
     await run('call', 'Queue', 'join', 'second', 'bob', '--at', '1')
     await run('inject', 'shop2.upgrade')
+    await until('the rounded price halts version 2', async () =>
+      (await run('status')).fleetProblems.some(({ kind }: any) => kind === 'rehearsal-finding')
+    )
+    await run('accept', '2', '--sign', 'operator', ...FAR)
     await serves(2)
     await run('call', 'Orders', 'sell', 'pen', '250', 'box', '--at', '2')
     await stop()

@@ -14,6 +14,7 @@ import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/authoring/sets-rollback.ts'
 import { storeBakery } from './bakery.ts'
+import { storeClinic } from './clinic.ts'
 import { storeCluster } from './cluster.ts'
 import { storeDesk } from './desk.ts'
 import { storeFerry } from './ferry.ts'
@@ -244,5 +245,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeMarket(place, join(sources, 'programs/market'))
   await storeBakery(place, join(sources, 'programs/bakery'))
   await storeFerry(place, join(sources, 'programs/ferry'))
+  await storeClinic(place, join(sources, 'programs/clinic'))
   await storeVerdicts(place)
 }
