@@ -8,12 +8,13 @@ import { createHash } from 'node:crypto'
 import { performance } from 'node:perf_hooks'
 import { z } from 'zod'
 import { CallError, Refusal } from '../src/errors.ts'
+import { shortPeer } from '../src/format.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
 import type { Candidate } from '../src/overlay/routing/directory.ts'
 import { StatusDirectory } from '../src/overlay/routing/status-directory.ts'
 import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
-import { compareWithOldest } from '../src/supported-releases.ts'
+import { isTooOld, OldStatusRefusal } from '../src/supported-releases.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES } from '../src/trust/ticket.ts'
 import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../src/trust/trust.ts'
@@ -477,28 +478,28 @@ class LightClient implements Client {
 
   async #requestStatus(): Promise<Status> {
     this.#status = await this.#ask(async (control) => {
-      const abridged = await this.#readStatus(await control.abridgedStatus())
+      const abridged = this.#readStatus(await control.abridgedStatus())
       if (abridged.omittedVersions === undefined) return abridged
       const { withWholeLog } = await import('./peer/status/report/whole-log.ts')
       const readPage: PageReader = async (head, from) => (await control.logPage(head, from)) as Status['log']
-      return (await withWholeLog(abridged, readPage)) ?? (await this.#readStatus(await control.status()))
+      return (await withWholeLog(abridged, readPage)) ?? this.#readStatus(await control.status())
     })
     this.#directory.update(this.#status)
     return this.#status
   }
 
-  async #readStatus(response: unknown): Promise<Status> {
+  #readStatus(response: unknown): Status {
     const status = statusSchema.safeParse(response)
     if (!status.success) {
       const issue = status.error.issues[0]
       throw new Refusal('Malformed', `cannot parse the peer's status: ${issue?.path.join('.')}: ${issue?.message}`)
     }
     const parsed = status.data as unknown as Status
+    // The status of release 0.1.0 names no release.
+    const { peer, name, release = '0.1.0' } = parsed
+    if (isTooOld(release)) throw new OldStatusRefusal({ name: name ?? shortPeer(peer), release })
     this.#fallbacks = parsed.peers
-    // Release 0.11.0 omits the waits of a peer whose annex has not arrived.
-    const isEarlier = compareWithOldest(parsed.release) <= 0
-    if (!isEarlier) return parsed
-    return (await import('./peer/status/report/earlier-releases.ts')).completeOldStatus(parsed)
+    return parsed
   }
 
   /**

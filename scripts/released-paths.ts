@@ -9,8 +9,6 @@ import { dirname, join, relative } from 'node:path'
 export const RELEASED_PATHS: Readonly<Record<string, string>> = {
   'agent/main': 'platform/servers/root-agent/main',
   'patching/main': 'platform/hosts/patching/main',
-  // Only the remote scripts of release 0.11.0 name this one.
-  'patching/patch-files': 'platform/hosts/patching/patch-files',
   'cli/local/patch-timer-main': 'cli/on-host/patch-timer-main',
   'daemon/privileged-ports': 'peer/gateway/privileged-ports',
   'library/program/host-variables': 'library/program/host-variables'

@@ -17,33 +17,10 @@ export function setAsNewest<K, V>(map: OrderedMap<K, V>, key: K, value: V, maxSi
   setBounded(map, key, value, maxSize)
 }
 
-interface Cache<Key, Value> {
-  get(key: Key): Value | undefined
-  set(key: Key, value: Value): unknown
-}
-
-/**
- * Returns the value that a Map or WeakMap has for a key. If it has none, the value is computed and stored first. This stands in for
- * `Map.prototype.getOrInsertComputed`, because bundles also run on peers of upstart-peer 0.11.0 with Node.js 24.
- */
-export function getOrInsert<Key, Value>(cache: Cache<Key, Value>, key: Key, compute: () => NoInfer<Value>): Value {
-  const known = cache.get(key)
-  if (known !== undefined) return known
-  const value = compute()
-  cache.set(key, value)
-  return value
-}
-
 /** Caches the results of `compute` by the identity of its argument, which must be immutable. A result lives as long as its argument. */
 export function memoize<K extends object, V extends object>(compute: (key: K) => V): (key: K) => V {
   const results = new WeakMap<K, V>()
-  return (key) => {
-    const known = results.get(key)
-    if (known !== undefined) return known
-    const result = compute(key)
-    results.set(key, result)
-    return result
-  }
+  return (key) => results.getOrInsertComputed(key, compute)
 }
 
 /** Returns the promise for `key`, and calls `start` if there is none. A rejected promise is forgotten, so the next call retries. */

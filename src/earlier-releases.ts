@@ -1,11 +1,11 @@
 /**
- * Lists the phrases that release 0.11.0 and stored bundles use in messages (SPEC J3). Some folders keep their conversions for earlier
+ * Lists the phrases that stored bundles and the commands of other releases use in messages (SPEC J3). Some folders keep their conversions for earlier
  * releases in a file of the same name. Most other compatibility code is next to the field or the rule that it concerns, and
  * `docs/internals/formats.md` says which release has added each field.
  */
 import type { Crash } from './errors.ts'
 
-/** These phrases are part of the protocol. Peers and commands of 0.11.0 look for them, so they must not be reworded. */
+/** These phrases are part of the protocol. Stored bundles and the commands of 0.12.0 look for them, so they must not be reworded. */
 export const PHRASES = {
   crashed: "the object's process ended during the call",
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
@@ -28,7 +28,7 @@ const PATTERNS = {
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]
 
-/** Reads the kind of a crash from an error that has no field for it, because a peer of 0.11.0 or a stored bundle has made it. */
+/** Reads the kind of a crash from an error that has no field for it, because a stored bundle has made it. */
 export function crashIn(message: string): Crash | undefined {
   if (PATTERNS.outOfMemory.test(message)) return 'out-of-memory'
   return PATTERNS.crashed.test(message) ? 'other' : undefined

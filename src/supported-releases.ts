@@ -1,11 +1,11 @@
 /** Decides which releases of upstart-peer may share a fleet with this one, and words the refusal of the others (SPEC J3). */
 
 import { Refusal } from './errors.ts'
-import { formatSome, shortPeer } from './format.ts'
+import { formatSome } from './format.ts'
 import { option, type Remedy, step, upstart } from './remedy.ts'
 
 /** The oldest release whose peers may run next to this one. The data of every earlier release still opens. */
-export const OLDEST_SUPPORTED = { release: '0.11.0', commit: 'a02fc1c5' } as const
+export const OLDEST_SUPPORTED = { release: '0.12.0', commit: 'a3e1ee82' } as const
 
 /** A host whose peer is running, and is too old. */
 export interface OldHost {
@@ -15,7 +15,7 @@ export interface OldHost {
 }
 
 /** Compares the major and minor number of a release with those of the oldest supported one. It is NaN if the string has none. */
-export function compareWithOldest(release: string): number {
+function compareWithOldest(release: string): number {
   const [major, minor] = release.split('.').map(Number)
   const [oldestMajor, oldestMinor] = OLDEST_SUPPORTED.release.split('.').map(Number)
   return major === oldestMajor ? minor! - oldestMinor! : major! - oldestMajor!
@@ -42,7 +42,7 @@ export const WAYS_FORWARD: Remedy = [
 ]
 
 function describeRelease(release: string | null): string {
-  return release === null ? 'a release of upstart-peer before 0.7.0' : `upstart-peer ${release.split('+')[0]}`
+  return release === null ? 'a release of upstart-peer before 0.12.0' : `upstart-peer ${release.split('+')[0]}`
 }
 
 export function describeOldHosts(hosts: readonly OldHost[]): string {
@@ -58,23 +58,11 @@ export function refuseOldHosts(hosts: readonly OldHost[], outcome: string): Refu
   return new Refusal('PeerTooOld', `${describeOldHosts(hosts)}, so ${outcome}`, { fix: WAYS_FORWARD })
 }
 
-/**
- * A peer of 0.11.0 never gets a version that needs provided functions, and would therefore miss all later versions too.
- * @param peers the members of the fleet, whether or not they are online
- * @returns the refusal of such a version, or undefined if no member is known to run 0.11.0
- */
-export function refuseFunctionsFor(
-  version: number,
-  peers: readonly { peer: string; name?: string | null | undefined; release?: string | null | undefined }[]
-): Refusal | undefined {
-  const earlier = peers.filter(({ release }) => release?.startsWith('0.11.') === true)
-  if (earlier.length === 0) return undefined
-  const names = formatSome(earlier.map(({ peer, name }) => name ?? shortPeer(peer)).sort())
-  const problem = `version ${version} needs provided functions, which upstart-peer 0.11.0 on ${names} does not support`
-  return new Refusal('PeerTooOld', problem, {
-    fix: [
-      option('repair', 'if they are daemons', step('update them', upstart`host update`)),
-      option('repair', 'if a program embeds them', step('update its package upstart-peer to 0.12.0 or newer'))
-    ]
-  })
+/** The refusal of the status of a peer that is running, but is too old. */
+export class OldStatusRefusal extends Refusal {
+  readonly host: OldHost
+  constructor(host: OldHost) {
+    super('PeerTooOld', `${describeOldHosts([host])}, so its status cannot be read`, { fix: WAYS_FORWARD })
+    this.host = host
+  }
 }

@@ -283,6 +283,13 @@ describe('layers', () => {
       )
     })
 
+  // Its types allow that method, because it imports the types of modules that only peers run.
+  it('the dashboard does not call getOrInsert, which many browsers lack', () => {
+    const entryPoints = [join(ROOT, 'node/peer/dashboard/page/page.tsx')]
+    const { outputFiles } = buildSync({ entryPoints, bundle: true, format: 'esm', write: false })
+    assert.deepEqual(outputFiles[0]!.text.match(/.*\.getOrInsert.*/g), null)
+  })
+
   it('the package includes only the parts of the simulator that its command imports', () => {
     const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
     const sources = globSync(`{${include.join(',')}}/**/*.ts`, { cwd: ROOT, exclude })

@@ -7,7 +7,6 @@
  * the idle state instead.
  */
 
-import { getOrInsert } from '../../src/caches.ts'
 import { shortHash } from '../../src/names.ts'
 import { PieceSet } from '../../src/overlay/bundles/piece-set.ts'
 import type { Sighting } from '../../src/overlay/gossip/sighting.ts'
@@ -97,7 +96,7 @@ export class WarmStart {
     for (const node of this.#peers) {
       const machine = machines[node]!
       const objects = lineages.filter((object) => !isExcluded(entry, object, machine.init))
-      const image = getOrInsert(images, objects.join(), () => this.#image(objects))
+      const image = images.getOrInsertComputed(objects.join(), () => this.#image(objects))
       machine.install(image, objects)
       const neighbours = graph.of(node)
       for (const other of neighbours) if (node < other) network.join(node, other)

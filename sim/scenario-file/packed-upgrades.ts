@@ -2,7 +2,6 @@
  * Fits the upgrade files of a scenario into the simulated fleet. That fleet has names of its own for peers and classes, and counts its
  * versions from 1, so whatever a file says about them is translated. Everything else stays as it was signed.
  */
-import { getOrInsert } from '../../src/caches.ts'
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { isMarker } from '../../src/schedule/markers.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
@@ -165,7 +164,9 @@ export class PackedUpgrades {
         : { ...one, class: object, version: this.#versionOf(one.version) }
     }
     if (one.kind !== 'where' || one.labels[PEER_LABEL] === undefined) return one
-    const peers = one.labels[PEER_LABEL].map((id) => getOrInsert(this.#peers, id, () => peerName(this.#peers.size)))
+    const peers = one.labels[PEER_LABEL].map((id) =>
+      this.#peers.getOrInsertComputed(id, () => peerName(this.#peers.size))
+    )
     return { ...one, labels: { ...one.labels, [PEER_LABEL]: peers } }
   }
 

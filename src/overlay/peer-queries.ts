@@ -6,15 +6,13 @@
  * (`records`, `knownRecords`, `haltOf`) first signs the pending changes to this peer's record.
  */
 
-import { Refusal } from '../errors.ts'
+import type { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
 import type { Directive } from '../statements/statement.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
-import { refuseFunctionsFor } from '../supported-releases.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
-import { needsFunctions } from '../upgrade/permissions.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { BundleTransfer } from './bundles/transfer.ts'
 import type { Components } from './components.ts'
@@ -144,11 +142,7 @@ export class PeerQueries {
   }
   /** Checks whether an operator may inject this entry. The check needs no bundle and has no side effects. */
   checkEntry(bytes: Uint8Array): Entry | Refusal {
-    const entry = checkSubmittedEntry(this.#components, bytes)
-    if (entry instanceof Refusal || this.log.has(entry.hash) || !needsFunctions(entry.manifest.classes)) return entry
-    const members = this.knownRecords().filter((record) => !this.isGone(record))
-    const described = members.map(({ peer }) => ({ ...this.lastAnnexOf(peer), peer }))
-    return refuseFunctionsFor(entry.version, described) ?? entry
+    return checkSubmittedEntry(this.#components, bytes)
   }
 
   // ---- other peers

@@ -418,7 +418,7 @@ function perMillionOf(name: string, share: number): number {
  * The schedule for classes that do not define one. One peer, and then 0.1% of the peers, run the version for a minute before
  * the others start. If these canaries do not start, because they are down or locked, the others begin after ten minutes, at a
  * growing rate. A failure at any time stops all peers that have not started. `pack` writes this schedule into the manifest, so
- * it uses only kinds that 0.11.0 knows too.
+ * it uses only kinds that the previous release knows too.
  * @param repairs whether the upgrade replaces a faulty version. Such an upgrade is urgent, so it has no canaries.
  */
 export function defaultSchedule(repairs = false): Schedule {

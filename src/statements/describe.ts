@@ -58,10 +58,7 @@ type Pause = Pick<Extract<StatementBody, { what: 'pause' }>, 'note'> & {
 
 const HOLD = 'on hold'
 
-/**
- * Marks a pause as made by `upstart hold`. The mark is part of the note, because peers of 0.11.0 would reject a
- * statement with a new field.
- */
+/** Marks a pause as made by `upstart hold`. The mark is part of the note, where signed statements already have it. */
 export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOLD}: ${note}`)
 
 /** Whether `upstart hold` made the pause. If so, `upstart unhold` lifts the pause, and `upstart resume` does not. */

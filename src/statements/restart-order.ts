@@ -1,7 +1,7 @@
 /**
  * The statement with which `upstart restart` tells one peer to restart or reload one object (SPEC X22).
  *
- * Peers of 0.11.0 reject a new kind of statement, so the order is a `retry` for that peer whose target is not the hash
+ * The order has no kind of statement of its own. It is a `retry` for that peer whose target is not the hash
  * of any upgrade. Every release stores and relays it, and only the operator role may sign it. The target encodes the order. It
  * names the peer's incarnation, so a later process of that peer never carries out an old order.
  */

@@ -2,8 +2,8 @@
  * Works out the effects of a key rotation (SPEC T14): which old entries and statements were deliberately invalidated, and which
  * keys have lost their roles.
  *
- * A root has no field for deliberate invalidation, and peers of 0.11.0 would reject a new field. Instead, the root
- * has special marks in its list of vouched hashes. The marks match no document.
+ * A root has no field for deliberate invalidation. Instead, it has special marks in its list of vouched hashes.
+ * The marks match no document.
  */
 import { keyIdOf, peerIdOf, publicKeyFromRaw } from './keys.ts'
 import { type Holders, holdersByRole, type ParsedRoot } from './root.ts'

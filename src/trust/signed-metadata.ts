@@ -7,7 +7,6 @@
  */
 import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
-import { getOrInsert } from '../caches.ts'
 import { checkSize, decode, encode, explain, hashedText, sha256, signedText } from '../canonical-json.ts'
 import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
@@ -295,7 +294,7 @@ export function readStoredManifest(
   if (!shape.rehearsed.safeParse(manifest.rehearsed).success) return undefined
   const parse = (): string | undefined => JSON.stringify(shape.classes.safeParse(manifest.classes).data)
   const bundle = shape.bundle.safeParse(manifest.bundle).data
-  const classes = getOrInsert(parsed, JSON.stringify(manifest.classes), parse)
+  const classes = parsed.getOrInsertComputed(JSON.stringify(manifest.classes), parse)
   if (bundle === undefined || classes === undefined) return undefined
   return { ...manifest, bundle, classes: JSON.parse(classes) }
 }

@@ -5,7 +5,6 @@
  * If two entries have the same parent, both are kept, and the chain stops before them until a later entry replaces both.
  */
 
-import { getOrInsert } from '../caches.ts'
 import { Refusal } from '../errors.ts'
 import type { Entry } from './manifest.ts'
 import { checkReplacement } from './replacement.ts'
@@ -175,7 +174,7 @@ export class UpgradeLog {
   schemaOf(hash: string): Schema {
     const entry = this.#state.entries.get(hash)
     if (entry === undefined || this.#state.chain[entry.version - 1] === entry) return this.#state.schema
-    return getOrInsert(this.#state.branches, hash, () => this.#schemaAt(hash))
+    return this.#state.branches.getOrInsertComputed(hash, () => this.#schemaAt(hash))
   }
 
   /** Returns an unbroken sequence of entries that starts with version 1 and contains this entry. It is never modified. */

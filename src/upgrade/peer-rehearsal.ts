@@ -160,7 +160,7 @@ export const MAX_ACCEPTANCE_BYTES = 3 * 1024
 /** The number of acceptances that a peer stores. */
 export const MAX_ACCEPTANCES = 64
 
-/** What `upstart accept --only` signs. It is no statement, because 0.11.0 treats unknown statements as forgeries. */
+/** What `upstart accept --only` signs. It is a document of its own, and not a statement. */
 export const acceptanceBodySchema = z.strictObject({
   format: z.literal(1),
   what: z.literal('accept'),

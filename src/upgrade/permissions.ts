@@ -57,10 +57,6 @@ const covers = (allowed: readonly string[], path: string): boolean =>
 export const missingFunctions = (needs: Needs | undefined, provided: readonly string[] = []): string[] =>
   needs?.provided?.filter((name) => !provided.includes(name)) ?? []
 
-/** Whether an upgrade needs provided functions. Release 0.11.0 takes such an upgrade for a forgery. */
-export const needsFunctions = (classes: readonly { needs?: Needs | null | undefined }[]): boolean =>
-  classes.some(({ needs }) => needs?.provided !== undefined)
-
 /** Lists the permissions in the format that an operator uses to allow them. */
 export const listNeeds = (needs: Needs | undefined): string[] => [
   ...(needs?.network === true ? [NETWORK] : []),

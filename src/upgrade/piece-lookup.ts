@@ -3,7 +3,6 @@
  * because code on the daemon's event loop must not import anything that hashes bundles.
  */
 
-import { getOrInsert } from '../caches.ts'
 import type { BundleTable } from './manifest.ts'
 
 /** Returns the offset and length of piece `index` within the bundle. */
@@ -22,8 +21,8 @@ const shared = new WeakMap<BundleTable, WeakMap<BundleTable, boolean>>()
 
 /** Whether two bundles have a piece in common. The result is cached because every peer in a simulated fleet asks the same question. */
 export function sharePieces(one: BundleTable, other: BundleTable): boolean {
-  const known = getOrInsert(shared, one, () => new WeakMap())
-  return getOrInsert(known, other, () => {
+  const known = shared.getOrInsertComputed(one, () => new WeakMap())
+  return known.getOrInsertComputed(other, () => {
     const pieces = new Set(other.pieces)
     return one.pieces.some((piece) => pieces.has(piece))
   })

@@ -1,14 +1,10 @@
 /**
- * The file in a bundle that holds the author's settings for rehearsals. They are not in the manifest, because 0.11.0
- * rejects a manifest with unknown fields. Unknown fields in this file are ignored.
+ * The file in a bundle that holds the author's settings for rehearsals. Unknown fields in this file are ignored.
  */
 import { z } from 'zod'
 import { tryParseJson } from '../text-decoding.ts'
 
 export const SETTINGS_FILE = 'upstart-rehearsal.json'
-
-/** Without this value in `rules`, a peer of 0.11.0 judges a version by laxer rules. */
-export const CURRENT_RULES = 2
 
 /** A timer for more than 24.8 days fires at once, so a longer limit is read as this one. */
 export const MAX_LIMIT_MS = 24 * 86_400_000
@@ -24,8 +20,6 @@ const releaseRulesSchema = z.object({
 })
 
 const settingsSchema = z.object({
-  /** Only peers of 0.11.0 read it. */
-  rules: z.number().optional(),
   /** The peers that rehearse. It is missing if the version was not packed for rehearsals on peers. */
   peers: z.enum(['canaries', 'all', 'none']).optional(),
   /** The time limit of a peer's rehearsal, if the author has set one. */

@@ -123,8 +123,8 @@ export interface CallSource {
   /** The id of the authenticated peer or client that has sent the call on its last hop. It may be this peer. */
   readonly peer: string
   /**
-   * Whose call the sender claims to pass on: that of an HTTP client of its gateway or proxy, of a program, or of a class. It is
-   * `unknown` if the sender runs upstart-peer 0.11.0.
+   * Whose call the sender claims to pass on: that of an HTTP client of its gateway or proxy, of a program, or of a class. No
+   * supported release causes `unknown`, which remains so that code that tests for it still compiles.
    */
   readonly via: 'gateway' | 'program' | 'class' | 'unknown'
 }

@@ -5,7 +5,6 @@
 import { hash } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { getOrInsert } from '../../../src/caches.ts'
 import { withScratchDirectory } from '../../base/files/temporary-directories.ts'
 import { askGit, type Checkout, isRegular, listFromGit, listTree, readBlobs, resolveCommit, runGit } from './git.ts'
 import type { ReleaseRecord } from './packed-release.ts'
@@ -160,7 +159,8 @@ export async function containsChanges(
   const before = await readStates(top, found.base)
   const since = await listCommits(top, '--reverse', `--max-count=${MAX_SEARCHED}`, `${found.base}..${own}`)
   const history = new Map<string, Set<string>>()
-  for (const { key, state } of await listChanges(top, since)) getOrInsert(history, key, () => new Set()).add(state)
+  for (const { key, state } of await listChanges(top, since))
+    history.getOrInsertComputed(key, () => new Set()).add(state)
   for (const [key, theirs] of found.files) {
     const base = before.get(key) ?? ABSENT
     const ours = [...(history.get(key) ?? [])]

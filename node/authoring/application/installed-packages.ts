@@ -4,7 +4,6 @@
  */
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
-import { getOrInsert } from '../../../src/caches.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { isInstalledCode, PROGRAM } from '../pack/checks/secrets.ts'
 import { type ReleaseFile, readWhole } from './release-files.ts'
@@ -121,7 +120,7 @@ export class InstalledPackages {
   #findNpmPackage(path: string): InstalledPackage | undefined {
     const { root, name } = NPM_PACKAGE.exec(path)?.groups ?? {}
     if (root === undefined || name === undefined) return undefined
-    return getOrInsert(this.#npm, root, () => {
+    return this.#npm.getOrInsertComputed(root, () => {
       const manifest = this.#readJson(`${root}/package.json`, manifestSchema)
       if (manifest === undefined) return undefined
       const isBuilt = INSTALL_SCRIPTS.some((one) => one in manifest.scripts) || this.#files.has(`${root}/binding.gyp`)
@@ -143,7 +142,7 @@ export class InstalledPackages {
     if (isWorkspace || PNPM_OWN_SOURCE.test(real)) return true
     const project = root.slice(0, root.indexOf('node_modules/'))
     const path = `${project}node_modules/.package-lock.json`
-    const lock = getOrInsert(this.#locks, path, () => this.#readJson(path, lockSchema))
+    const lock = this.#locks.getOrInsertComputed(path, () => this.#readJson(path, lockSchema))
     return NPM_OWN_SOURCE.test(lock?.packages[root.slice(project.length)]?.resolved ?? '')
   }
 

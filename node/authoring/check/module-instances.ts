@@ -7,7 +7,6 @@ import { dirname, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { compileFunction, constants } from 'node:vm'
 import type { parse } from '@babel/parser'
-import { getOrInsert } from '../../../src/caches.ts'
 
 type Exports = Record<string, unknown>
 type Factory = (load: (specifier: string) => Promise<Exports>, meta: object) => Promise<Exports>
@@ -87,13 +86,13 @@ export class ModuleInstances {
   readonly #loaded = new Map<string, Promise<Exports>>()
 
   load(path: string): Promise<Exports> {
-    return getOrInsert(this.#loaded, path, async () => {
+    return this.#loaded.getOrInsertComputed(path, async () => {
       const meta = { url: pathToFileURL(path).href, filename: path, dirname: dirname(path) }
       const load = (specifier: string): Promise<Exports> =>
         specifier.startsWith('.') ? this.load(resolve(meta.dirname, specifier)) : import(specifier)
       // Most checks confirm nothing, and need not load the parser.
       const parser = await import('@babel/parser')
-      const factory = getOrInsert(factories, path, () => compile(path, parser))
+      const factory = factories.getOrInsertComputed(path, () => compile(path, parser))
       return await factory(load, meta)
     })
   }

@@ -1,6 +1,5 @@
 /** The adapters that `upstart dev` runs for callers of older versions. */
 import { join } from 'node:path'
-import { getOrInsert } from '../../../src/caches.ts'
 import type { LinkPlan } from '../../peer/process-protocol/host.ts'
 import { chainLinks } from '../../peer/processes/chain-plan.ts'
 import { buildLog, type Parent, unpackUpgrade } from '../pack/parent-files.ts'
@@ -46,7 +45,7 @@ export async function olderLinks(
   const versions = { past: schema.past(object, current), current, future: [] }
   const unpacked = new Map<string, Promise<string>>()
   const bundlePath = (sha256: string) =>
-    getOrInsert(unpacked, sha256, async () => {
+    unpacked.getOrInsertComputed(sha256, async () => {
       const { path } = parents.find(({ content }) => content.bundle.sha256 === sha256)!
       await unpackUpgrade(path, join(work, sha256))
       return join(work, sha256)

@@ -3,7 +3,6 @@ import { Refusal } from '../../../src/errors.ts'
 import { mayMigrate } from '../../../src/upgrade/application/application-paths.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import {
-  CURRENT_RULES,
   encodeRehearsalSettings,
   type RehearsalSettings,
   SETTINGS_FILE
@@ -32,7 +31,7 @@ export function addRehearsalSettings(
     if (chosen === undefined && changed.length + loses.length === 0 && application === undefined) continue
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
     const hasMigration = built.migratedByHand.has(to) || (application !== undefined && mayMigrate(application))
-    settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
+    settings[to] = { ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
     const repeatedReads = built.repeatedReads?.get(to) ?? {}
     if (Object.keys(repeatedReads).length > 0) settings[to].repeatedReads = repeatedReads
     if (application !== undefined)

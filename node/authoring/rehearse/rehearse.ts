@@ -8,7 +8,6 @@ import { mkdir } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, relative, resolve } from 'node:path'
 import { deserialize } from 'node:v8'
-import { getOrInsert } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Observers } from '../../../src/spec/judge/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
@@ -376,7 +375,7 @@ class ObjectRehearsal {
   }
 
   readonly #path = (sha256: string): Promise<string> =>
-    getOrInsert(this.#task.unpacked, sha256, () => this.#bundle(sha256))
+    this.#task.unpacked.getOrInsertComputed(sha256, () => this.#bundle(sha256))
 
   /** Unpacks a bundle from the upgrade files, or copies it from the peer's data directory, where it is already verified. */
   async #bundle(sha256: string): Promise<string> {

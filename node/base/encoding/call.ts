@@ -40,7 +40,7 @@ export interface Call {
   /** The object whose code is making the call (SPEC A8). */
   by?: string | undefined
   /** It is set unless `by` tells whether a class or a program has made the call. Only `gateway` is sent to other peers. */
-  via?: 'gateway' | 'unknown' | undefined
+  via?: 'gateway' | undefined
   /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
   /** The place of a nested call in the order of calls (SPEC V19). It is not accepted from clients. */

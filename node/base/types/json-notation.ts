@@ -3,7 +3,6 @@
  * declared type can tell that notation from a string or an object that looks like it. The reader follows the graph of types along
  * the value, so its cost is linear in the size of the value.
  */
-import { getOrInsert } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
 import {
   alternativesOf,
@@ -240,8 +239,8 @@ class NotationReader {
     const possible = all.filter((one) => mayBe(value, one))
     const read = (): Reading => this.#readAlternatives(value, possible.length > 0 ? possible : all)
     if (this.#ambiguity === 0) return read()
-    const known = getOrInsert(this.#known, type, () => new Map<Value, Reading>())
-    return getOrInsert(known, value, read)
+    const known = this.#known.getOrInsertComputed(type, () => new Map<Value, Reading>())
+    return known.getOrInsertComputed(value, read)
   }
 
   #readAlternatives(value: Value, alternatives: readonly ValueType[]): Reading {

@@ -260,14 +260,12 @@ export const packCommand = defineCommand<PackOptions>({
         '--no-check',
         'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
       )
-      .addOption(new Option('--strict').hideHelp())
       .option(...NO_STRICT_OPTION)
       .addOption(
         new Option('--effort <effort>', 'effort of the check: short, normal or long')
           .default('normal')
           .env('UPSTART_EFFORT')
       )
-      .addOption(new Option('--rehearse').hideHelp())
       .option(...RETIRED_OPTION, wholeNumber)
       .option('--no-undo', 'do not pack a rollback for "upstart undo"; this roughly halves the size of the bundle')
       .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
@@ -350,7 +348,6 @@ export const checkCommand = defineCommand<CheckOptions>({
         wholeNumber
       )
       .option('--seed <n>', 'seed for the random histories', '1')
-      .addOption(new Option('--strict').hideHelp())
       .option(...NO_STRICT_OPTION)
       .option(...RETIRED_OPTION, wholeNumber)
       .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')

@@ -1,5 +1,4 @@
 /** Reads the bundles of a fleet from whichever peer has them, and tells whether no reachable peer has one (SPEC B12). */
-import { getOrInsert } from '../../../src/caches.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import type { Remedy } from '../../../src/remedy.ts'
 import { listSharedEntries } from '../../../src/upgrade/application/shared-code.ts'
@@ -89,7 +88,7 @@ export class FleetCode implements AsyncDisposable {
 
   #connectTo(addresses: readonly string[]): Promise<Connection | Refusal> {
     const open = async () => await this.#connect(await readRoot(this.#options.root), addresses)
-    return getOrInsert(this.#connections, addresses.join(), () => open().catch(toRefusal))
+    return this.#connections.getOrInsertComputed(addresses.join(), () => open().catch(toRefusal))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

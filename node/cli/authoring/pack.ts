@@ -203,7 +203,6 @@ export interface CheckedUpgrade extends Packed {
 }
 
 export async function packAndCheck(source: string, options: PackOptions, terminal: Terminal): Promise<CheckedUpgrade> {
-  if (options.strict === true && !options.check) throw conflict('--strict requires the check, but --no-check skips it')
   checkEffort(options.effort)
   if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
   const trust = await readTrust(options.root)

@@ -4,7 +4,6 @@
  */
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
-import { getOrInsert } from '../../../src/caches.ts'
 import { unlessCode } from '../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, type RemedyCommand, step } from '../../../src/remedy.ts'
@@ -80,7 +79,7 @@ export class ServiceDirectories {
   }
 
   readDefinition(directory: string): Promise<UpgradeDefinition> {
-    return getOrInsert(this.#definitions, directory, () => findUpgrade(directory).then(readDefinition))
+    return this.#definitions.getOrInsertComputed(directory, () => findUpgrade(directory).then(readDefinition))
   }
 
   /** Lists the services that have the sources of a version of a class. A draft of another service may have the same number. */

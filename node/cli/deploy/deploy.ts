@@ -47,7 +47,7 @@ import { type CheckedUpgrade, type PackOptions, packAndCheck, WITHOUT_ROLLBACK }
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
-import { checkFunctionSupport, checkReleases } from '../fleet/old-hosts.ts'
+import { checkReleases } from '../fleet/old-hosts.ts'
 import { Steps } from '../fleet/steps.ts'
 import { conflict } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
@@ -245,7 +245,6 @@ class Deployment {
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) return await this.#resume(injected)
     await checkReleases(this.#steps, this.#status)
-    checkFunctionSupport(this.#sources.definition, this.#status)
     refusePlaceholders(this.#sources)
     const { classes } = this.#sources.definition
     checkPlacements(classes, this.#status)

@@ -2,8 +2,7 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
-import { isTooOld, type OldHost, refuseFunctionsFor, refuseOldHosts } from '../../../src/supported-releases.ts'
-import { needsFunctions } from '../../../src/upgrade/permissions.ts'
+import { isTooOld, type OldHost, OldStatusRefusal, refuseOldHosts } from '../../../src/supported-releases.ts'
 import type { PeerStatus, Status } from '../../peer/status/report/status.ts'
 import { type Connect, withConnection } from '../connection.ts'
 import { forEachConcurrently } from './ticket-survey.ts'
@@ -16,24 +15,18 @@ export interface Fleet {
 /** The name and the release of each old host, by the id of its peer. */
 export type OldHosts = Map<string, OldHost>
 
-/** The status of release 0.1.0 names no release. */
-export const releaseIn = ({ release }: Status): string => release ?? '0.1.0'
-
 /**
  * A record in a status is only a suspicion, because it outlives its process, and other peers go on relaying it. Each suspected peer
  * is therefore asked. One that this machine cannot reach counts only while it is connected to the peer that has sent the status.
  */
 export async function findOldHosts(fleet: Fleet, status: Status): Promise<OldHosts> {
   const found: OldHosts = new Map(listRefused(status))
-  const add = (peer: string, name: string | null | undefined, release: string | null | undefined): void => {
-    if (isTooOld(release)) found.set(peer, { name: name ?? shortPeer(peer), release })
-  }
-  add(status.peer, status.name, releaseIn(status))
   const suspects = status.peers.filter(({ self, left, release }) => !self && !left && isTooOld(release))
   await forEachConcurrently(suspects, async (suspect) => {
+    const { peer, name, release, connected } = suspect
     const own = await askPeer(fleet, suspect)
-    if (!(own instanceof Refusal)) add(suspect.peer, suspect.name, releaseIn(own))
-    else if (suspect.connected) add(suspect.peer, suspect.name, suspect.release)
+    if (own instanceof OldStatusRefusal) found.set(peer, own.host)
+    else if (own instanceof Refusal && connected) found.set(peer, { name: name ?? shortPeer(peer), release })
   })
   return found
 }
@@ -57,17 +50,4 @@ function askPeer({ connect, options }: Fleet, { addresses }: PeerStatus): Promis
 export async function checkReleases(fleet: Fleet, status: Status, outcome = 'nothing was signed'): Promise<void> {
   const found = await findOldHosts(fleet, status)
   if (found.size > 0) throw refuseOldHosts([...found.values()], outcome)
-}
-
-/** @throws Refusal `PeerTooOld` if a version needs provided functions, and a known peer does not support them */
-export function checkFunctionSupport(
-  { version, classes }: { version: number; classes: Parameters<typeof needsFunctions>[0] },
-  { peers }: Status
-): void {
-  if (!needsFunctions(classes)) return
-  const refusal = refuseFunctionsFor(
-    version,
-    peers.filter(({ gone }) => !gone)
-  )
-  if (refusal !== undefined) throw refusal
 }

@@ -55,7 +55,7 @@ async function refuseUnreachable(
   cause: Refusal,
   settings: PatchSettings
 ): Promise<Refusal> {
-  const isDown = (await setup.statusOf(host).catch(toRefusal)) instanceof Refusal
+  const isDown = !(await setup.isResponding(host))
   const others = setup.context.hosts.filter((one) => one.name !== host.name && !(isDown && one.group === host.group))
   const when = `to patch the other ${isDown ? 'groups' : 'hosts'} now`
   const rest =

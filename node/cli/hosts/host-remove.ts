@@ -59,7 +59,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const halts = findLastingHalts(status, id).map(({ text, remedy }) => `${text}; ${formatRemedy(remedy)}`)
   const warnings = [...warnOfLastHost(status, id), ...halts]
   for (const warning of warnings) steps.say(`warning: ${warning}`)
-  const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
+  const isRunning = record?.left !== true && (await setup.isResponding(host))
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)
   if (admission !== undefined) {

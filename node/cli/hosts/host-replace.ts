@@ -315,10 +315,10 @@ async function checkLost(
         fix: 'if that data is lost, restore its newest backup with --backup DIR'
       }
     )
-  const own = await setup.statusOf(old).catch(toRefusal)
+  const isResponding = await setup.isResponding(old)
   const fleet = await setup.steps.statusAt(setup.addressesWithout(id))
   const isConnected = !(fleet instanceof Refusal) && fleet.peers.some(({ peer, connected }) => peer === id && connected)
-  if (!(own instanceof Refusal) || isConnected)
+  if (isResponding || isConnected)
     throw new Refusal('Locked', `the peer on ${old.name} is still running, and cannot be stopped over ssh`, {
       fix: 'stop it first; if it has just stopped, run this command again in a minute'
     })

@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
+import { OldStatusRefusal } from '../../../src/supported-releases.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { isLater } from '../../../src/trust/ticket.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -376,6 +377,12 @@ export class HostSetup {
   /** Returns the status of the peer on the given host, or a refusal that explains why the peer does not respond. */
   statusOf(host: FleetHost): Promise<Status | Refusal> {
     return this.steps.statusAt([host.address])
+  }
+
+  /** Whether the peer on the given host responds, even if it is too old for this command to read its status. */
+  async isResponding(host: FleetHost): Promise<boolean> {
+    const status = await this.statusOf(host).catch(toRefusal)
+    return !(status instanceof Refusal) || status instanceof OldStatusRefusal
   }
 
   /**

@@ -2,13 +2,13 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, option, step } from '../../../src/remedy.ts'
-import { compareWithOldest, isTooOld, OLDEST_SUPPORTED, refuseOldHosts } from '../../../src/supported-releases.ts'
+import { isTooOld, OLDEST_SUPPORTED, OldStatusRefusal, refuseOldHosts } from '../../../src/supported-releases.ts'
 import { readArchiveRelease } from '../../platform/hosts/host-archive.ts'
 import { INSTALLER } from '../../platform/hosts/remote-host.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { type FleetHost, peerOfHost } from '../context/context-file.ts'
-import { findOldHosts, type OldHosts, releaseIn } from '../fleet/old-hosts.ts'
+import { findOldHosts, type OldHosts } from '../fleet/old-hosts.ts'
 import { type InstalledHost, restartTogether } from './full-stop.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { onAllHosts, restartPeer, visitInOrder } from './host-turns.ts'
@@ -56,8 +56,6 @@ async function checkReleases(setup: HostSetup, stopped: readonly FleetHost[]): P
         `${archive} has upstart-peer ${release}, and this release works only with ${OLDEST_SUPPORTED.release} or newer, so no host was changed`,
         { fix: 'install that archive with the upstart command of its own release' }
       )
-    // This update is one of the ways forward.
-    if (compareWithOldest(release) === 0) return
   }
   const found = await surveyOldHosts(setup)
   for (const host of stopped) found.delete(peerOfHost(host))
@@ -72,7 +70,8 @@ async function surveyOldHosts(setup: HostSetup): Promise<OldHosts> {
   const found: OldHosts = first === undefined ? new Map() : await findOldHosts(setup.steps, first)
   await onAllHosts([...hosts.entries()], async ([index, host]) => {
     const status = statuses[index]!
-    const release = status instanceof Refusal ? await readActiveRelease(host) : releaseIn(status)
+    if (!(status instanceof Refusal)) return
+    const release = status instanceof OldStatusRefusal ? status.host.release : await readActiveRelease(host)
     if (isTooOld(release)) found.set(peerOfHost(host), { name: host.name, release })
   })
   return found

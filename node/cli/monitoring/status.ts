@@ -3,13 +3,10 @@
 import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { shortPeer } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
-import { formatRemedy } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
-import { describeOldHosts, isTooOld, WAYS_FORWARD } from '../../../src/supported-releases.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../base/os/text-layout.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../peer/keys/key-names.ts'
@@ -21,16 +18,7 @@ import { formatStanding, withStandings } from '../../peer/status/report/service-
 import type { Status } from '../../peer/status/report/status.ts'
 import { listNewestInUse } from '../../peer/status/rollout/upgrade-end.ts'
 import { defineCommand, type Invocation } from '../command.ts'
-import {
-  type Answer,
-  Exit,
-  failureOf,
-  jsonLine,
-  printable,
-  scoped,
-  type Terminal,
-  withNotes
-} from '../command-output.ts'
+import { type Answer, Exit, failureOf, jsonLine, printable, scoped, type Terminal } from '../command-output.ts'
 import {
   type Connect,
   type ConnectionOptions,
@@ -73,7 +61,7 @@ async function status(invocation: Invocation, options: StatusOptions): Promise<A
   const found = await fetchStatus(source, options)
   const layout = { ...options, columns: statusColumns(terminal, options), names: await keyNamesFor(options) }
   const errors = options.json === true ? undefined : await quoteRehearsals(invocation, options, found)
-  return withNotes({ json: { ...found }, text: statusText(found, { ...layout, errors }) }, describeOldRelease(found))
+  return { json: { ...found }, text: statusText(found, { ...layout, errors }) }
 }
 
 /** The error of a rehearsal may quote users' data, so no status has it. The holder of an operator key asks the peer for it. */
@@ -95,12 +83,6 @@ async function quoteRehearsals(
     if (reachable !== undefined) errors.set(key, await quoteRehearsal(steps, found, reachable))
   }
   return errors
-}
-
-/** A peer that is too old cannot report that itself. */
-function describeOldRelease({ peer, name, release }: Status): string[] {
-  if (!isTooOld(release)) return []
-  return [`${describeOldHosts([{ name: name ?? shortPeer(peer), release }])}; ${formatRemedy(WAYS_FORWARD)}`]
 }
 
 /**

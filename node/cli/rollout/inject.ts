@@ -7,6 +7,7 @@ import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { isKnownKind } from '../../../src/statements/statement.ts'
+import { OldStatusRefusal, refuseOldHosts } from '../../../src/supported-releases.ts'
 import { isRoot, parseRoot } from '../../../src/trust/root.ts'
 import { COMMAND_PARSERS, documentKind, type Envelope } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
@@ -124,10 +125,10 @@ export async function injectUpgrade(
     const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
     // The connection learns the addresses of the other peers from this status.
     const before = await connection.status().catch(toRefusal)
+    if (before instanceof OldStatusRefusal) throw refuseOldHosts([before.host], `version ${version} was not sent`)
     if (!(before instanceof Refusal) && (await isNewVersion(file.envelope, before))) {
-      const { checkFunctionSupport, checkReleases } = await import('../fleet/old-hosts.ts')
+      const { checkReleases } = await import('../fleet/old-hosts.ts')
       await checkReleases({ connect, options }, before, `version ${version} was not sent`)
-      checkFunctionSupport(file.envelope.content, before)
     }
     const answer = await upload(connection, file, terminal)
     const status = await connection.status().catch(toRefusal)

@@ -2,7 +2,7 @@
  * Receives the upgrades and statements that operators inject (SPEC D25). An upgrade's log entry is accepted only once its
  * bundle is complete, verified and durable on this peer. Until then, the response lists the missing pieces.
  */
-import { getOrInsert, setBounded } from '../../../src/caches.ts'
+import { setBounded } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { PeerQueries } from '../../../src/overlay/peer-queries.ts'
 import type { BundleTable } from '../../../src/upgrade/manifest.ts'
@@ -44,7 +44,7 @@ export class PendingSubmissions {
     // Reuse identical pieces from other bundles on this disk, so that they need not be uploaded.
     if (need.length > 0) need = missing(table, await bundles.reuse(table, makeRoom))
     if (need.length > 0) {
-      const pending = getOrInsert(this.#pending, from, () => new Map())
+      const pending = this.#pending.getOrInsertComputed(from, () => new Map())
       setBounded(pending, table.sha256, table, MAX_PENDING)
       return { need }
     }

@@ -1,6 +1,5 @@
 /**
- * Reads the rollback that is included in an upgrade's bundle (SPEC U12). It is stored under fixed paths, because adding a field
- * to the manifest would break the peers of 0.11.0.
+ * Reads the rollback that is included in an upgrade's bundle (SPEC U12). It is stored under fixed paths.
  */
 
 import { canonicalHash } from '../../../src/canonical-json.ts'

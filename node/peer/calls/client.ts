@@ -10,7 +10,6 @@ import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, type Parts, sizeOf } from '../../base/encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { Deadlines, InFlight } from '../process-protocol/in-flight.ts'
-import { fromEarlierError, toEarlierCall } from './earlier-releases.ts'
 import {
   costOf,
   decodeErrorFrame,
@@ -44,12 +43,6 @@ interface PendingCall extends Sendable {
   reject(error: CallError): void
 }
 
-export interface CallWire {
-  readonly wire: Wire
-  /** Whether the wire has a protocol of 0.11.0. */
-  readonly isEarlier: boolean
-}
-
 /**
  * Sends calls over one wire. The calls in flight never exceed WINDOW_BYTES, and further calls wait in order. Each call is
  * settled exactly once. If the wire breaks, calls that were written to it fail with `OutcomeUnknown`, and the rest fail with
@@ -73,15 +66,13 @@ export class CallClient {
       )
   )
   readonly #headSeen: HeadSeen
-  readonly #isEarlier: boolean
   #waitingBytes = 0
   #usedCredit = 0
   #lastId = 0
   #inFlight = 0
   #idleSince = performance.now()
 
-  constructor({ wire, isEarlier }: CallWire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
-    this.#isEarlier = isEarlier
+  constructor(wire: Wire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
     this.#wire = wire
     this.#headSeen = headSeen
     this.#batch = new WriteBatch(wire, header)
@@ -117,7 +108,7 @@ export class CallClient {
   call(call: Call): Promise<Encoded> {
     return new Promise((resolve, reject) => {
       const id = ++this.#lastId
-      const frame = writeCall(this.#isEarlier ? toEarlierCall(call) : call, id)
+      const frame = writeCall(call, id)
       const { signal, timeoutMs } = call
       const cancel =
         signal === undefined ? undefined : () => this.#abandon(pending, 'Cancelled', 'cancelled by its caller')
@@ -214,7 +205,7 @@ export class CallClient {
     this.#usedCredit -= pending.cost
     if (this.#end(pending)) {
       if (frame.kind === 'reply') pending.resolve(frame.value)
-      else pending.reject(decodeErrorFrame(this.#isEarlier ? fromEarlierError(frame) : frame))
+      else pending.reject(decodeErrorFrame(frame))
     }
     this.#sendWaiting()
   }

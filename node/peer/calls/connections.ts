@@ -2,7 +2,7 @@
  * Manages the wires that carry calls (SPEC N8, N9). There is one wire per pair of peers and direction. The caller opens it
  * on demand and closes it after a period of inactivity.
  */
-import { CallError, notExecuted, Refusal } from '../../../src/errors.ts'
+import { CallError, notExecuted } from '../../../src/errors.ts'
 import { CONNECT_MS, RETRY_AFTER_MS, WIRE_IDLE_MS } from '../../../src/overlay/routing/call-waits.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { Call, ReceivedCall } from '../../base/encoding/call.ts'
@@ -10,8 +10,7 @@ import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { repeat } from '../../base/os/repeating.ts'
 import type { Wires } from '../network/network.ts'
 import type { Wire } from '../network/wire.ts'
-import { CallClient, type CallWire } from './client.ts'
-import { EARLIER_CLIENT_PROTOCOL, EARLIER_PEER_PROTOCOL } from './earlier-releases.ts'
+import { CallClient } from './client.ts'
 import type { Admit, CallerQueue, CallServer, Serve } from './server.ts'
 import { type HeadSeen, type HeadSource, LogHeadHeader, type TicketSource } from './write-batch.ts'
 
@@ -33,7 +32,14 @@ export interface CallsInit {
 }
 
 const PROTOCOL = 'call/1.3.0'
-export const CALL_PROTOCOLS: readonly string[] = [PROTOCOL, EARLIER_PEER_PROTOCOL, EARLIER_CLIENT_PROTOCOL]
+/** An embedded peer holds a silent wire of this protocol, so that its neighbours keep the connection open (`kept-neighbours.ts`). */
+const IDLE_PROTOCOL = 'call/1.1.0'
+export const CALL_PROTOCOLS: readonly string[] = [PROTOCOL, IDLE_PROTOCOL]
+
+/** Only a client of release 0.11.0 or older sends anything on such a wire. */
+function acceptIdle(wire: Wire): void {
+  wire.listen({ data: () => wire.abort(`${IDLE_PROTOCOL} no longer carries calls`), closed: () => undefined })
+}
 
 export const createCalls = (init: CallsInit): Calls => new Calls(init)
 
@@ -101,13 +107,12 @@ export class Calls {
   async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
     // The server is imported lazily because programs that only make calls do not need it.
     const { CallerQueue, CallServer } = await import('./server.ts')
-    const accept = (wire: Wire, isEarlier: boolean): void => {
+    const accept = (wire: Wire): void => {
       if (this.#isClosed) return wire.abort('this peer is stopping')
       const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
       this.#queues.set(wire.peer, queue)
       const server = new CallServer({
         wire,
-        isEarlier,
         queue,
         header: new LogHeadHeader(this.#head),
         headSeen: this.#headSeen,
@@ -118,9 +123,7 @@ export class Calls {
       })
       this.#servers.add(server)
     }
-    await Promise.all(
-      CALL_PROTOCOLS.map((name) => this.#init.wires.serve(name, (wire) => accept(wire, name !== PROTOCOL)))
-    )
+    await Promise.all([this.#init.wires.serve(PROTOCOL, accept), this.#init.wires.serve(IDLE_PROTOCOL, acceptIdle)])
   }
 
   /**
@@ -152,24 +155,10 @@ export class Calls {
     }
   }
 
-  /** Opens a wire with the newest protocol that the callee has. */
-  async #open(peer: string, addresses: string[]): Promise<CallWire> {
-    const signal = AbortSignal.timeout(CONNECT_MS)
-    const open = (name: string): Promise<Wire> => this.#init.wires.wire(peer, addresses, name, signal)
-    try {
-      return { wire: await open(PROTOCOL), isEarlier: false }
-    } catch (error) {
-      const isUnsupported = error instanceof Refusal && error.name === 'WrongFleet'
-      if (!isUnsupported) throw error
-    }
-    const isPeer = this.#init.head !== undefined
-    return { wire: await open(isPeer ? EARLIER_PEER_PROTOCOL : EARLIER_CLIENT_PROTOCOL), isEarlier: true }
-  }
-
   async #connect(peer: string, addresses: string[]): Promise<CallClient> {
-    let opened: CallWire
+    let wire: Wire
     try {
-      opened = await this.#open(peer, addresses)
+      wire = await this.#init.wires.wire(peer, addresses, PROTOCOL, AbortSignal.timeout(CONNECT_MS))
     } catch (error) {
       this.#init.unreached?.(peer)
       throw new CallError('Unavailable', (error as Error).message, {
@@ -177,8 +166,8 @@ export class Calls {
         cause: error
       })
     }
-    if (this.#isClosed) opened.wire.abort('this peer is stopping')
-    const client = new CallClient(opened, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {
+    if (this.#isClosed) wire.abort('this peer is stopping')
+    const client = new CallClient(wire, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {
       if (this.#clients.get(peer) === client) this.#clients.delete(peer)
       this.#replaced.delete(client)
     })

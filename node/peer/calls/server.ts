@@ -7,7 +7,6 @@ import type { Encoded } from '../../base/encoding/encoded-value.ts'
 import { FrameReader, type Parts, PREFIX_BYTES } from '../../base/encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { Deadlines, InFlight } from '../process-protocol/in-flight.ts'
-import { hasEarlierMark, toEarlierError } from './earlier-releases.ts'
 import {
   type CallFrame,
   costOf,
@@ -125,8 +124,6 @@ const RETRY_AFTER_MS = 500
 
 export interface CallServerInit {
   wire: Wire
-  /** Whether the wire has a protocol of 0.11.0. */
-  isEarlier: boolean
   queue: CallerQueue
   header: LogHeadHeader
   headSeen: HeadSeen
@@ -222,10 +219,6 @@ export class CallServer {
     if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is already in flight`)
     if (this.#usedCredit + cost > WINDOW_BYTES)
       throw new Refusal('Oversize', 'the caller sent more data than the flow control window allows')
-    if (this.#init.isEarlier) {
-      frame.isFromRehearsal = hasEarlierMark(frame)
-      frame.via = 'unknown'
-    }
     const signal = new ReceivedCallSignal()
     // Reuse the frame object as the call, to avoid a copy.
     const call = frame as unknown as Received
@@ -263,13 +256,8 @@ export class CallServer {
 
   /** Sends the error to a caller that is not admitted, and closes the wire unless earlier calls are still running. */
   #refuse(id: number, error: CallError): void {
-    this.#wire.send(this.#writeError(id, error))
+    this.#wire.send(writeFrame(errorFrame(id, error)))
     if (this.#calls.size === 0) void this.#wire.close()
-  }
-
-  #writeError(id: number, error: unknown): Uint8Array {
-    const frame = errorFrame(id, error)
-    return writeFrame(this.#init.isEarlier ? toEarlierError(frame) : frame)
   }
 
   async #execute(running: RunningCall): Promise<void> {
@@ -292,7 +280,7 @@ export class CallServer {
       if (this.#isOpen(running)) this.#answer(running, writeReply(running.call, value))
     } catch (error) {
       // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
-      this.#answer(running, [this.#writeError(running.id, error)])
+      this.#answer(running, [writeFrame(errorFrame(running.id, error))])
     }
     if (wait.hasBegun) this.#waitingCredit -= running.cost
     else this.#init.queue.end()
@@ -324,7 +312,7 @@ export class CallServer {
 
   #stop(running: RunningCall, error: CallError): void {
     running.signal.abort(error)
-    this.#answer(running, [this.#writeError(running.id, error)])
+    this.#answer(running, [writeFrame(errorFrame(running.id, error))])
   }
 
   /** Sends a response if the call still needs one, which also releases the call's credit. */

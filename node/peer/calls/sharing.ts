@@ -1,6 +1,6 @@
 /**
  * Whether the peers that run a class have the same data (SPEC N29). `pack` records the author's declaration in a file of the
- * bundle, because 0.11.0 rejects a manifest with unknown fields.
+ * bundle.
  */
 import { z } from 'zod'
 import { tryParseJson } from '../../../src/text-decoding.ts'

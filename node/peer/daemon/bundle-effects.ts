@@ -5,7 +5,6 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { getOrInsert } from '../../../src/caches.ts'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
 import { partsOf, Refusal } from '../../../src/errors.ts'
 import type { AlarmName, AlarmSubject } from '../../../src/overlay/protocol/alarms.ts'
@@ -110,7 +109,7 @@ export class BundleEffects {
       await this.codeOf(bundle)
     } catch (error) {
       if (!isDamage(error)) throw error
-      const { promise } = getOrInsert(this.#refetched, bundle, () => Promise.withResolvers<void>())
+      const { promise } = this.#refetched.getOrInsertComputed(bundle, () => Promise.withResolvers<void>())
       await Promise.race([promise, sleep(REFETCH_MS, undefined, { ref: false })])
     }
   }

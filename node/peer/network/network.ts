@@ -8,8 +8,7 @@ import { comesFromSource, type Message, type MessageOf } from '../../../src/over
 import { repeat } from '../../base/os/repeating.ts'
 import { within } from '../process-protocol/deadlines.ts'
 import type { Discovery } from './discovery.ts'
-import { HAS_UNKNOWN_FIELD } from './earlier-releases.ts'
-import { OVERLAY_VERSIONS, type OverlayVersion, RETIRED_VERSIONS } from './overlay-versions.ts'
+import { OVERLAY_VERSIONS, RETIRED_VERSIONS } from './overlay-versions.ts'
 import { Inbound, Outbound } from './peer-session.ts'
 import type { Part } from './piece-parts.ts'
 import type { Relays } from './relays.ts'
@@ -175,7 +174,7 @@ export class Network implements Wires {
     })
     this.#gossip.start({
       admits: (peer) => handlers.admits?.(peer) ?? true,
-      validate: (topic, bytes, from) => this.#validate(handlers, topic, bytes, from),
+      validate: (topic, bytes, from) => handlers.validate(topic, bytes, from),
       deliver: (from, topic, bytes) => handlers.published(from, topic, bytes, this.#listUnreached()),
       rejected: (from, topic) => this.disconnect(from, `it forwarded an invalid ${topic}`, true)
     })
@@ -285,8 +284,7 @@ export class Network implements Wires {
         `the ${topic} is ${bytes.byteLength} bytes long, but the limit is ${MAX_BYTES[topic]}`
       )
     }
-    // Anti-entropy spreads what a broadcast must not carry.
-    if (!HAS_UNKNOWN_FIELD[topic](bytes)) this.#gossip.publish(topic, bytes)
+    this.#gossip.publish(topic, bytes)
   }
 
   async wire(peer: string, addresses: string[], name: string, signal?: AbortSignal): Promise<Wire> {
@@ -329,14 +327,6 @@ export class Network implements Wires {
     this.#gossip.close()
     for (const session of this.#sessions.values()) session.outbound.end('this peer is stopping', false)
     await this.#transport.close()
-  }
-
-  /** Gossipsub would forward a document with an unknown field to peers of release 0.11.0 too, so its broadcast ends here. */
-  #validate(handlers: NetworkHandlers, topic: GossipTopic, bytes: Uint8Array, from: string): Verdict {
-    const verdict = handlers.validate(topic, bytes, from)
-    if (verdict !== 'accept' || !HAS_UNKNOWN_FIELD[topic](bytes)) return verdict
-    handlers.published(from, topic, bytes, this.peers())
-    return 'ignore'
   }
 
   #listUnreached(): string[] {
@@ -383,15 +373,15 @@ export class Network implements Wires {
     if (session.isOpening || session.outbound.attached) return
     session.isOpening = true
     try {
-      const opened = await this.#openOverlay(session.peer)
-      if (opened === undefined) {
+      const wire = await this.#openOverlay(session.peer)
+      if (wire === undefined) {
         this.#settle(session, 'stranger')
         // The member has stopped, although the libp2p node on which it ran keeps the connection open.
         if (session.member) this.disconnect(session.peer, 'it no longer takes part in the fleet', true)
       } else if (this.#sessions.get(session.peer) !== session || session.reason !== undefined) {
-        opened.wire.abort('the session ended')
+        wire.abort('the session ended')
       } else {
-        session.outbound.attach(opened.wire, opened.version, (reason) => this.#lost(session, reason))
+        session.outbound.attach(wire, (reason) => this.#lost(session, reason))
         this.#becameMember(session)
       }
     } catch (error) {
@@ -403,10 +393,10 @@ export class Network implements Wires {
   }
 
   /** Opens a wire with the newest protocol version that both peers support. Returns undefined if they have no version in common. */
-  async #openOverlay(peer: string): Promise<{ wire: Wire; version: OverlayVersion } | undefined> {
-    for (const [index, version] of OVERLAY_VERSIONS.entries()) {
-      const wire = await this.#transport.open(peer, this.#overlay[index]!)
-      if (wire !== undefined) return { wire, version }
+  async #openOverlay(peer: string): Promise<Wire | undefined> {
+    for (const protocol of this.#overlay) {
+      const wire = await this.#transport.open(peer, protocol)
+      if (wire !== undefined) return wire
     }
     return undefined
   }

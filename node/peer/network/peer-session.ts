@@ -13,8 +13,6 @@ import {
 import { validated } from '../../../src/validation.ts'
 import { decode } from '../../base/encoding/cbor.ts'
 import { FrameReader, frameOf, isUnshared, type Parts, sizeOf } from '../../base/encoding/frames.ts'
-import { inVersion } from './earlier-releases.ts'
-import { OVERLAY_VERSIONS, type OverlayVersion } from './overlay-versions.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, parsePart, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
@@ -42,8 +40,6 @@ function frameOfMessage(message: Message): Parts {
 }
 
 interface Queued {
-  /** Undefined for the session's own frames, such as acknowledgements. */
-  message: Message | undefined
   frame: readonly Uint8Array[]
   length: number
 }
@@ -55,7 +51,6 @@ interface Queued {
 export class Outbound {
   readonly #overflow: (reason: string) => void
   #wire: Wire | undefined
-  #version: OverlayVersion = OVERLAY_VERSIONS[0]
   #isWritable = false
   #isEnded = false
   #queue: Queued[] = []
@@ -73,15 +68,9 @@ export class Outbound {
     return this.#wire !== undefined
   }
 
-  /** The protocol version that was negotiated for the last wire. */
-  get version(): OverlayVersion {
-    return this.#version
-  }
-
   /** Starts sending the queue on this wire. `lost` is called when the wire closes. Messages in flight at that time may be lost. */
-  attach(wire: Wire, version: OverlayVersion, lost: (reason: string) => void): void {
+  attach(wire: Wire, lost: (reason: string) => void): void {
     this.#wire = wire
-    this.#version = version
     this.#isWritable = true
     this.#window = new SendWindow()
     this.#pieces[0]?.restart()
@@ -103,7 +92,7 @@ export class Outbound {
 
   send(message: Message): void {
     if (message.kind === 'piece') void this.sendPiece(message)
-    else this.#enqueue(message, frameOfMessage(message))
+    else this.#enqueue(frameOfMessage(message))
   }
 
   /**
@@ -122,7 +111,7 @@ export class Outbound {
 
   /** Acknowledges a part of a piece that the remote end has sent. */
   confirmPart(): void {
-    this.#enqueue(undefined, [RECEIVED])
+    this.#enqueue([RECEIVED])
   }
 
   /** Called when the remote end acknowledges a part. */
@@ -152,10 +141,10 @@ export class Outbound {
     return false
   }
 
-  #enqueue(message: Message | undefined, frame: Parts): void {
+  #enqueue(frame: Parts): void {
     const length = sizeOf(frame)
     if (!this.#hasRoom(length)) return
-    this.#queue.push({ message, frame, length })
+    this.#queue.push({ frame, length })
     this.#queuedBytes += length
     this.#pump()
   }
@@ -168,11 +157,8 @@ export class Outbound {
         if (!this.#sendPart()) return
         continue
       }
-      const { message, frame, length } = next
-      this.#queuedBytes -= length
-      const converted = message && inVersion(message, this.#version)
-      if (converted === message) this.#write(frame)
-      else if (converted !== undefined) this.#write(frameOfMessage(converted))
+      this.#queuedBytes -= next.length
+      this.#write(next.frame)
     }
   }
 

@@ -121,7 +121,7 @@ export interface Gossip {
 
 export const protocolPrefix = (fleet: string): string => `/upstart/${fleet.slice(0, 16)}/`
 
-/** Returns the fleet-specific id of a protocol. `name` may include a version, as in `call/1.1.0`. The default version is 1.0.0. */
+/** Returns the fleet-specific id of a protocol. `name` may include a version, as in `call/1.3.0`. The default version is 1.0.0. */
 export const protocolOf = (fleet: string, name: string): string =>
   protocolPrefix(fleet) + (name.includes('/') ? name : `${name}/1.0.0`)
 

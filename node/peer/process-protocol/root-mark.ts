@@ -1,7 +1,7 @@
 /**
  * The mark that tells a peer to run a module on a read-only root file system (SPEC H9). `pack` puts it at the start of every
  * module that it builds. Earlier releases ran all code on a writable root, so code that they packed may depend on that, and has
- * no mark. The mark is a comment, because peers of 0.11.0 would reject a new manifest field.
+ * no mark.
  */
 import { open } from 'node:fs/promises'
 import { onCode } from '../../../src/error-codes.ts'

@@ -7,7 +7,6 @@
 import { constants, fstatSync, lstatSync, opendirSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { getOrInsert } from '../../../src/caches.ts'
 import { unlessCode, unlessMissing } from '../../../src/error-codes.ts'
 import { bytePath, systemPath } from '../../base/files/byte-paths.ts'
 import { HeldFile } from '../../base/files/held-directory.ts'
@@ -114,7 +113,7 @@ async function listOpenFiles(
       if (status === null || (prefix === undefined && earlier.get(status.ino)?.birthtimeMs !== status.birthtimeMs))
         continue
       const shown = prefix && name.slice(prefix.length)
-      const file = getOrInsert(files, status.ino, (): OpenFile => ({ link, shown, status, holders: [] }))
+      const file = files.getOrInsertComputed(status.ino, (): OpenFile => ({ link, shown, status, holders: [] }))
       file.holders.push(holder)
       if (prefix !== undefined && name === link) byLink.set(link, file)
     }

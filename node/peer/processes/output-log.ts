@@ -44,7 +44,7 @@ const POLL_MS = 200
 const ENDING = '.log'
 const OLDER = '.1'
 
-/** The variable with which `upstart logs --host` asks a host for `hidesChecks`. Hosts of 0.11.0 know no such flag. */
+/** The variable with which `upstart logs --host` asks a host for `hidesChecks`. Hosts of 0.12.0 know no such flag. */
 export const HIDE_CHECKS = 'UPSTART_HIDE_CHECKS'
 
 export const outputDirectory = (data: string): string => join(data, 'logs')

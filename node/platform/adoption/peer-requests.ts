@@ -111,20 +111,13 @@ export interface View {
   server?: ServerView | undefined
 }
 
-/** The command or the peer may be of release 0.11.0, whose format has an empty `obstacle` for an open listener. */
-type SentView = Omit<View, 'listeners'> & { listeners: { value: string; obstacle: string }[] }
-
-const encodeView = (view: View): SentView => ({
-  ...view,
-  listeners: view.listeners.map(({ value, obstacle = '' }) => ({ value, obstacle }))
-})
-
-const decodeView = (sent: SentView): View => ({
+/** A peer of release 0.12.0 sends an empty `obstacle` for an open listener. */
+const decodeView = (sent: View): View => ({
   ...sent,
   listeners: sent.listeners.map(({ value, obstacle }) => ({ value, obstacle: obstacle || undefined }))
 })
 
-type Answer = { id: string } & ({ view: SentView } | { refusal: string })
+type Answer = { id: string } & ({ view: View } | { refusal: string })
 
 /** The polling interval for responses, and for requests while a command is active. It is short because clients wait in the meantime. */
 export const POLL_MS = 10
@@ -200,7 +193,7 @@ export async function answerRequest(
   if (request === undefined || received<Answer>(answerFile(data, name))?.id === request.id) return false
   const { id } = request
   const answered: Answer = await answer(request).then(
-    (view) => ({ id, view: encodeView(view) }),
+    (view) => ({ id, view }),
     (error: unknown) => {
       // A peer that is stopping fails with `Unreachable`, which says nothing about the request.
       if (error instanceof Refusal && !hasCode(error, 'Unreachable')) return { id, refusal: error.message }

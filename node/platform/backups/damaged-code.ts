@@ -3,7 +3,6 @@
  * backup usually has the same damage.
  */
 import { dirname, join } from 'node:path'
-import { getOrInsert } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { fromBytePath, isWithin } from '../../base/files/byte-paths.ts'
@@ -38,7 +37,7 @@ export function recognizeCode(copy: string, { objects, scratch }: About): (file:
     const [, object = ''] = path.split('/', 2)
     const state = `objects/${object}/${objects[object]?.attempt}`
     if (!isWithin(path, state)) return false
-    const roles = getOrInsert(known, state, () => new StateRoles(join(copy, state), scratch?.[object]))
+    const roles = known.getOrInsertComputed(state, () => new StateRoles(join(copy, state), scratch?.[object]))
     return roles.isCode(path.slice(state.length + 1), hash)
   }
 }

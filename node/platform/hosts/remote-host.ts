@@ -60,7 +60,7 @@ export interface HostState {
   hasStore: boolean
   /** The checksum of the installed archive, if it is known. */
   checksum: string | undefined
-  /** The number of the installed release, such as 0.11.0, if it is known. The peer may still be running another release. */
+  /** The number of the installed release, such as 0.13.0, if it is known. The peer may still be running another release. */
   release: string | undefined
   root: string | undefined
   /** The peer's configuration, or undefined if no release is installed. It lacks the settings that the release does not know. */

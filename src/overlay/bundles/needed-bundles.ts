@@ -7,7 +7,7 @@
  * simulation object for that version.
  */
 
-import { getOrInsert, memoize, setBounded } from '../../caches.ts'
+import { memoize, setBounded } from '../../caches.ts'
 import { formatSome } from '../../format.ts'
 import { formatCommand, upstart } from '../../remedy.ts'
 import { formatTime } from '../../schedule/duration.ts'
@@ -179,7 +179,7 @@ function findRollbackSource(log: UpgradeLog, lineage: string, newest: LineageVer
  * to `target` (SPEC R3), so it needs all past simulation objects.
  */
 export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): readonly LineageVersion[] {
-  const paths = getOrInsert(knownPaths(log.schema), target, () => new Map())
+  const paths = knownPaths(log.schema).getOrInsertComputed(target, () => new Map())
   const start = object.state.current?.entry
   const served = object.pastOf(target.version)
   const known = paths.get(start)

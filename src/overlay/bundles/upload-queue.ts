@@ -14,7 +14,7 @@ import { ReceiverLimit } from './receiver-limit.ts'
 
 /** Every request gets a response within this time: either the piece, or an estimate of when it will arrive. */
 export const ANSWER_MS = 1_000
-/** The maximum number of queued requests from one peer. Release 0.11.0 has the same limit. */
+/** The maximum number of queued requests from one peer. The previous release has the same limit. */
 export const MAX_WAITING = 32
 /**
  * The driver is given as many pieces as it can send within `SENDING_MS`. It gets at least two, so that the link is not idle

@@ -354,7 +354,7 @@ export const reportFields = {
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
-  /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that 0.11.0 enforces there. */
+  /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that the previous release enforces there. */
   earlierFaults: lenient(publishedVerdictsSchema),
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   /** The states that a return to kept data has given up, and that no operator has deleted yet. */

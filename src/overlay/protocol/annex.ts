@@ -1,6 +1,6 @@
 /**
- * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). Release 0.11.0 rejects a
- * new field in a record, but forwards an annex byte for byte, whatever fields it has.
+ * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). Peers forward an annex
+ * byte for byte, whatever fields it has.
  *
  * Its size is limited. The safety fields and the peer's own fields are always included. The directives, the acceptances, the
  * reports (`annex-reports.ts`) and the traffic figures share the remaining space, in that order.
@@ -107,12 +107,10 @@ const peerFields = {
   alive: lenient(count),
   /** Whether the reports are complete. */
   reportsAll: lenient(z.boolean()),
-  /** These six flags decide nothing here. Release 0.11.0 takes a peer without them for an old one. */
+  /** These four flags decide nothing. They only fill deprecated fields of the status. */
   appliesMinReady: lenient(z.boolean()),
   takesTurns: lenient(z.boolean()),
   repairsInTurn: lenient(z.boolean()),
-  publishesWaits: lenient(z.boolean()),
-  dropsOldCode: lenient(z.boolean()),
   dropsDirectives: lenient(z.boolean()),
   /** Whether the peer reads the acceptances of single findings. */
   takesAcceptances: lenient(z.boolean()),
@@ -140,7 +138,7 @@ const hashesSchema = (maxCount: number) => z.array(z.string().length(HELD_HASH_L
 const listingSchema = (maxCount: number, maxBytes: number) =>
   z.object({
     held: hashesSchema(maxCount),
-    /** Continues `held`, whose limit 0.11.0 enforces. */
+    /** Continues `held`, whose limit the previous release enforces. */
     further: hashesSchema(maxCount).optional(),
     /** The documents that another peer lists, and that this peer has but does not pass on (SPEC T20). */
     dropped: hashesSchema(maxCount).optional(),

@@ -1,6 +1,6 @@
 /**
  * Declares what a peer of this release can do. The daemon, the simulator and the swarms all start their peers with this
- * declaration, so that what is simulated is what runs. Peers and commands of 0.11.0 rely on the flags.
+ * declaration, so that what is simulated is what runs.
  */
 import { DIRECTIVE_KINDS } from '../../statements/statement.ts'
 import type { AnnexFields } from './annex.ts'
@@ -11,9 +11,7 @@ const PUBLISHED: AnnexFields = {
   appliesMinReady: true,
   takesTurns: true,
   repairsInTurn: true,
-  publishesWaits: true,
   takesAcceptances: true,
-  dropsOldCode: true,
   dropsDirectives: true,
   obeys: Object.keys(DIRECTIVE_KINDS)
 }

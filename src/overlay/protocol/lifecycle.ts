@@ -109,7 +109,7 @@ export interface ObjectState {
   discards?: number
   /** A failure of the current version means that the previous server was killed at the stop (`rollout/servers/server-kill.ts`). */
   failures: Failure[]
-  /** The counts of `baseline`, or null if there were no calls. Release 0.11.0 ignores a `baseline` that differs from them. */
+  /** The counts of `baseline`, or null if there were no calls. A `baseline` that differs from them is replaced when the store opens. */
   before?: Baseline | null
   /** The statistics of this peer's calls before the current version. */
   baseline?: Baseline | null

@@ -11,7 +11,7 @@ export const findKill = ({
 }: Pick<ObjectRecord, 'version' | 'failed'>): ObjectRecord['failed'][number] | undefined =>
   failed.find((one) => one.version === version)
 
-/** Returns the number of consecutive crashes, if the object is unstable. Release 0.11.0 publishes a kill as two crashes too. */
+/** Returns the number of consecutive crashes, if the object is unstable. A stored record of release 0.11.0 lists a kill as two crashes too. */
 export const crashesOf = ({ crashes, why }: Pick<ObjectRecord, 'crashes' | 'why'>): number | undefined =>
   why?.kind === 'killed' ? undefined : crashes
 

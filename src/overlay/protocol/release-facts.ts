@@ -27,7 +27,7 @@ export const showsCleared = (
   { version, hash }: { version: number; hash: string }
 ): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true
 
-/** Release 0.11.0 ignores a longer list. */
+/** The previous release ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
 /** A peer stores as many verdicts as it can publish in the two lists of its annex. */
 export const MAX_STORED_VERDICTS = 2 * MAX_PUBLISHED_VERDICTS
@@ -46,7 +46,7 @@ const verdictSchema = z.object({
   hash: z.string().length(RELEASE_HASH_LENGTH),
   /** Whether it has stayed up. */
   isSteady: z.boolean(),
-  /** Release 0.11.0 requires this list. Only the verdicts that 0.8.0 has stored fill it, with the routes that have worked. */
+  /** Release 0.12.0 requires this list. Only the verdicts that 0.8.0 has stored fill it, with the routes that have worked. */
   routes: z.array(z.string().max(200)).max(4),
   hasServedRequests: lenient(z.literal(true)),
   hasPassedSmokeTest: lenient(z.literal(true)),

@@ -5,7 +5,6 @@
  * - No call returns a result that depends on an undetermined part of a state.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import type { ElapseStep } from '../histories/steps.ts'
 import { keyOf } from '../model/deep-equality.ts'
 import { isSameState } from '../model/default-shadows.ts'
@@ -190,7 +189,7 @@ interface Examiner {
  */
 function memoize<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
   const known = new WeakMap<Key, Found>()
-  return (of: Of, key: Key): Found => getOrInsert(known, key, () => work(of, key))
+  return (of: Of, key: Key): Found => known.getOrInsertComputed(key, () => work(of, key))
 }
 
 const holds = memoize((spec: Specification, { pair }: NumberedPair) =>

@@ -1,6 +1,5 @@
 /** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type. */
 
-import { getOrInsert } from '../../caches.ts'
 import {
   type Call,
   effectOf,
@@ -32,9 +31,9 @@ const MAX_STATES = 400
 export type Found = 'some' | 'none' | 'unknown'
 
 export function callsBetween(spec: Specification, side: Side, from: unknown, to: unknown, work: Work): Found {
-  const known = getOrInsert(within, spec[side], () => new Map())
+  const known = within.getOrInsertComputed(spec[side], () => new Map())
   const key = stateKey(from)
-  const around = getOrInsert(known, key, () => ({ seen: new Map([[key, from]]), edge: [from] }))
+  const around = known.getOrInsertComputed(key, () => ({ seen: new Map([[key, from]]), edge: [from] }))
   const wanted = stateKey(to)
   while (!around.seen.has(wanted) && around.seen.size < MAX_STATES && around.edge.length > 0)
     widen(spec, side, around, work)

@@ -6,7 +6,6 @@
  * the transform function must produce. A refusal is needed if it prevents such a case. All other refusals can be dropped.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import { isAlike } from '../model/accepted-answers.ts'
 import { keyOf } from '../model/deep-equality.ts'
 import {
@@ -146,7 +145,7 @@ class Explorer {
   }
 
   #step(pair: number, call: Call): { outcome: string; next: number } {
-    const steps = getOrInsert(this.#steps, call, () => [])
+    const steps = this.#steps.getOrInsertComputed(call, () => [])
     steps[pair] ??= this.#follow(this.#pairs.at(pair), call)
     return steps[pair]
   }
@@ -158,7 +157,7 @@ class Explorer {
   }
 
   #keyOf(possible: ReadonlySet<number>): string {
-    return getOrInsert(this.#texts, possible, () => [...possible].sort((a, b) => a - b).join(' '))
+    return this.#texts.getOrInsertComputed(possible, () => [...possible].sort((a, b) => a - b).join(' '))
   }
 
   /** Returns the given pairs, plus all pairs that are reachable from them through calls that the simulation object does not see. */

@@ -4,7 +4,6 @@
  * specification.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import { keyOf } from '../model/deep-equality.ts'
 import { type Call, elapsed, expect, type Outcome, outcomeKey, type Pair, resolveArgs } from '../model/model.ts'
 import { canonical } from '../model/opaque.ts'
@@ -77,7 +76,7 @@ export class Pairs {
    * @param work the budget to charge if the result is not cached yet
    */
   move(from: NumberedPair, call: Call, work?: Work): Move {
-    const moves = getOrInsert(this.#moves, call, () => [])
+    const moves = this.#moves.getOrInsertComputed(call, () => [])
     let move = moves[from.number]
     if (move === undefined) {
       work?.spend(weightOf(from))

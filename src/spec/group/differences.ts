@@ -2,7 +2,6 @@
  * Compares the responses of two runs of a group field by field, so that a timestamp in a response does not hide the amount next to
  * it. The items of a list are compared in any order, because messages from different peers have none.
  */
-import { getOrInsert } from '../../caches.ts'
 import { isSameResponse, type Response } from '../invisibility/paired-histories.ts'
 import { isRecord } from '../invisibility/value-types.ts'
 import { keyOf } from '../model/deep-equality.ts'
@@ -19,7 +18,7 @@ const DIGITS = 12
 
 /** Returns the values at each path. A list is also described by its length, and an object by the names of its fields. */
 export function flatten(value: unknown, path = '', found = new Map<string, string[]>()): Map<string, string[]> {
-  const values = getOrInsert(found, path, () => [])
+  const values = found.getOrInsertComputed(path, () => [])
   if (Array.isArray(value)) {
     values.push(`[${value.length}]`)
     for (const item of value) flatten(item, `${path}[]`, found)

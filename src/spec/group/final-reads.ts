@@ -1,5 +1,4 @@
 /** Chooses the calls of observers that reveal the state in which a script leaves a group. */
-import { getOrInsert } from '../../caches.ts'
 import type { Value } from '../../versions/author-api.ts'
 import type { ChainMethod } from '../invisibility/paired-histories.ts'
 import { misfitOf } from '../invisibility/value-types.ts'
@@ -33,7 +32,7 @@ export async function chooseReads(
     const everywhere = objects.map((object) => ({ ...call, object }))
     const responses: Value[] = []
     for (const one of everywhere) responses.push(await read(one))
-    getOrInsert(byResponses, keyOf(responses), () => []).push(everywhere)
+    byResponses.getOrInsertComputed(keyOf(responses), () => []).push(everywhere)
   }
   const alike = [...byResponses.values()].sort((one, other) => one.length - other.length)
   const ranked = [...alike.map((some) => some[0]!), ...alike.flatMap((some) => some.slice(1, 3))]

@@ -1,6 +1,5 @@
 /** Tests the calls between peers that upgrade at different times (SPEC Q44). It needs no specification. */
 
-import { getOrInsert } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { listLeaves } from '../invisibility/value-types.ts'
@@ -287,7 +286,7 @@ class GroupSearch {
     const route = { caller, callee: runningText(to), adapter: adapterText(to, version) ?? null }
     const isMixed = route.adapter !== null || runsNewCode(from) !== runsNewCode(to)
     const create = (): Traffic => ({ ...route, methods: [], calls: 0, isMixed })
-    const traffic = getOrInsert(this.traffic, JSON.stringify(route), create)
+    const traffic = this.traffic.getOrInsertComputed(JSON.stringify(route), create)
     traffic.calls += 1
     if (!traffic.methods.includes(`${method}@${version}`)) traffic.methods.push(`${method}@${version}`)
   }

@@ -3,7 +3,6 @@
  * were valid and concerned the same keys. Most values therefore come from calls that the code has accepted.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { GeneratedArguments, ID_NAME, NUMERIC_NAME } from '../invisibility/generated-arguments.ts'
@@ -55,7 +54,7 @@ export class NamedValues {
     if (Array.isArray(value)) for (const item of value) this.add(name, item)
     else if (isRecord(value)) for (const [field, one] of Object.entries(value)) this.add(field, one)
     else if (isReusable(value)) {
-      const values = getOrInsert(this.#values, name, () => [])
+      const values = this.#values.getOrInsertComputed(name, () => [])
       if (values.length < MAX_KEPT && !values.includes(value as Scalar)) values.push(value as Scalar)
     }
   }
@@ -101,7 +100,8 @@ export class GroupValues {
     this.#isInventive = isInventive
     // The author's examples alone would always name the same keys.
     const example = this.#draws.chance(0.5) ? method.name : ''
-    return getOrInsert(this.#generators, service, create)
+    return this.#generators
+      .getOrInsertComputed(service, create)
       .enlarge(this.#isReading ? undefined : this.#large)
       .next(method, false, example).args
   }

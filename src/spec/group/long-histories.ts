@@ -3,7 +3,6 @@
  * overwrite its entry and read it again, or to sell out a show and serve its waiting list. A history is generated while it runs, so
  * that its calls can use earlier responses. One that has shown a rare behaviour is continued by later ones.
  */
-import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import type { Response } from '../invisibility/paired-histories.ts'
@@ -286,7 +285,7 @@ export class LongGenerator {
   }
 
   #effortOf({ method }: ClientCall): { spent: number; behaviours: Set<string> } {
-    return getOrInsert(this.#efforts, method, () => ({ spent: 0, behaviours: new Set() }))
+    return this.#efforts.getOrInsertComputed(method, () => ({ spent: 0, behaviours: new Set() }))
   }
 
   #isActive({ method }: ClientCall): boolean {
@@ -311,7 +310,7 @@ export class LongGenerator {
     const { service } = model.object
     const any = (): Placed => draws.pick(this.#listObjects(model))
     const strays = draws.chance(Math.max(this.#strayShare, model.method.kind === 'observer' ? 0.2 : 0))
-    const object = strays ? any() : getOrInsert(this.#homes, service, any)
+    const object = strays ? any() : this.#homes.getOrInsertComputed(service, any)
     return { ...model, object, ...this.#values.next(service, model.method), seed: 1 + draws.below(SEEDS) }
   }
 
@@ -352,7 +351,7 @@ export class LongGenerator {
       hasWritten
     }
     this.#steps.push({ step: call, behaviour, messages: calls.filter(isRemote), ...roles })
-    if (hasWritten) getOrInsert(this.#homes, call.object.service, () => call.object)
+    if (hasWritten) this.#homes.getOrInsertComputed(call.object.service, () => call.object)
     return hasSucceeded
   }
 

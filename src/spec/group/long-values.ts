@@ -2,7 +2,6 @@
  * Chooses the arguments of long histories. Mistakes show where many calls meet on few entries, so each history keeps to a few keys,
  * and passes back the ids that the code has returned. Which parameter takes which of them is learned from the calls that succeed.
  */
-import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { GeneratedArguments } from '../invisibility/generated-arguments.ts'
@@ -124,7 +123,7 @@ export class LongValues {
   /** @returns the strings that the response has introduced, by their path */
   learn({ object, method, args }: ClientCall, response: Value, hasSucceeded: boolean): Map<string, string> {
     for (const key of this.#sources.get(args) ?? []) {
-      const counts = getOrInsert(this.#experience, key, () => ({ tries: 0, successes: 0 }))
+      const counts = this.#experience.getOrInsertComputed(key, () => ({ tries: 0, successes: 0 }))
       counts.tries += 1
       counts.successes += Number(hasSucceeded)
     }
@@ -170,7 +169,7 @@ export class LongValues {
       const invent = (): Value => (kind === 'number' ? this.#inventNumber(service, name) : this.#inventContent(service))
       return [['invented', 1, invent], ...from('accepted', 0.03, accepted), ...(kind === 'number' ? borrowed : [])]
     }
-    const breadth = getOrInsert(this.#breadths, name, () => draws.pick([1, 1, 1, 2, 2, NAMES.length]))
+    const breadth = this.#breadths.getOrInsertComputed(name, () => draws.pick([1, 1, 1, 2, 2, NAMES.length]))
     const novelty = used.length < breadth ? 1 : 0.01
     // All parameters begin with the same names, so that a guest finds the account of that name.
     const models = used.length > 0 ? used : [...accepted, draws.pick(NAMES)]

@@ -3,7 +3,6 @@
  * generated while it runs on peers of one version, and without faults. A script that shows new behaviour is extended by later ones.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { LargeValues } from '../invisibility/large-values.ts'
@@ -381,7 +380,7 @@ export class Explorer {
     const isForged = this.#calls.some(({ call }) => this.isInternal(call))
     for (const { service, method, args } of [...arrived, ...ownCalls]) {
       const name = nameOf(service, method)
-      const samples = getOrInsert(this.samples, name, () => [])
+      const samples = this.samples.getOrInsertComputed(name, () => [])
       if (samples.length < MAX_SAMPLES && !samples.some((one) => keyOf(one) === keyOf(args))) samples.push(args)
       // A method that hands its call on to the owner of a key is still one for clients.
       if (name === nameOf(cause.object.service, cause.method.name)) continue

@@ -4,7 +4,6 @@
  * all methods are equally likely.
  */
 import * as fc from 'fast-check'
-import { getOrInsert } from '../../caches.ts'
 import { Generator as Draws } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { judge, type Observers, observersOf, someOf } from '../judge/judge.ts'
@@ -208,7 +207,7 @@ export class RandomHistory {
   }
 
   #valuesOf(domain: Domain<any>): readonly Value[] {
-    return getOrInsert(this.#chosen, domain, () => {
+    return this.#chosen.getOrInsertComputed(domain, () => {
       const pool = this.#pools.get(domain)!
       const few = () => Array.from({ length: this.#draws.between(1, 3) }, () => this.#draws.pick(pool))
       return this.#draws.pick([() => pool.slice(0, domain.small.length), few, () => pool])()

@@ -1,6 +1,5 @@
 /** Shrinks a failing history to as few steps, and as simple arguments, as possible. */
 
-import { getOrInsert } from '../../caches.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { judge } from '../judge/judge.ts'
 import { type Call, methodOf } from '../model/model.ts'
@@ -143,8 +142,8 @@ export async function inOrder(setup: CheckSetup, violation: Violation): Promise<
   const inCall = (call: Call): Call => {
     const args = argumentPositions(setup.spec, call).map(([domain, index], at) => {
       if (!domain.alike || index < 0) return call.args[at]
-      const names = getOrInsert(renamed, domain, () => new Map())
-      return getOrInsert(names, index, () => domain.small[names.size]) as Value
+      const names = renamed.getOrInsertComputed(domain, () => new Map())
+      return names.getOrInsertComputed(index, () => domain.small[names.size]) as Value
     })
     return { ...call, args }
   }

@@ -1,6 +1,5 @@
 /** Generates arguments for methods that have no specification. */
 
-import { getOrInsert } from '../../caches.ts'
 import type { Generator } from '../../prng.ts'
 import type { Value } from '../../versions/author-api.ts'
 import type { LargeValues } from './large-values.ts'
@@ -262,7 +261,7 @@ export class GeneratedArguments {
     if (STRING_NAME.test(name)) return string
     const records = this.#known.examples.filter(isRecord)
     const candidates: ValueType[] = [string, number, { kind: 'union', of: [string, number] }, ...records.map(typeOf)]
-    return getOrInsert(this.#guessed, name, () => this.#draws.pick(candidates))
+    return this.#guessed.getOrInsertComputed(name, () => this.#draws.pick(candidates))
   }
 }
 

@@ -3,7 +3,6 @@
  * could never produce, no matter what other callers did in between. Any other violation is a *sequence* violation.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import type { Answer, Line } from '../histories/steps.ts'
 import { isAccepted } from '../model/accepted-answers.ts'
 import {
@@ -82,7 +81,10 @@ export function isExplained(
   lines: readonly Line[],
   answers: ReadonlyMap<Line, Answer>
 ): boolean {
-  const states = getOrInsert(known, spec, () => ({ old: new States(spec, 'old'), new: new States(spec, 'new') }))[side]
+  const states = known.getOrInsertComputed(spec, () => ({
+    old: new States(spec, 'old'),
+    new: new States(spec, 'new')
+  }))[side]
   const { old, next } = initialPair(spec)
   let possible = states.closed([states.keyOf(side === 'old' ? old : next)])
   for (const line of lines) {

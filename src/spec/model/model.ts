@@ -3,7 +3,6 @@
  * new type. Each mutator changes both states. The pair determines a call's result and whether the call is refused.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import { Refusal } from '../../errors.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { answerKeyOf, argumentText, keyOf } from './deep-equality.ts'
@@ -202,7 +201,7 @@ export function expectations(spec: Specification, pair: Pair, phase: Phase, call
 export function inForce(spec: Specification, phase: Phase, call: Call): Call {
   const side = currentSide(phase)
   if (call.side === side || spec.corrects?.includes(call.method) !== true) return call
-  return getOrInsert(counterparts, call, () => ({ ...call, side }))
+  return counterparts.getOrInsertComputed(call, () => ({ ...call, side }))
 }
 
 const counterparts = new WeakMap<Call, Call>()
@@ -303,8 +302,8 @@ export function smallCalls(
   alike = Number.POSITIVE_INFINITY
 ): readonly Call[] {
   const type = spec[side]
-  const known = getOrInsert(small, type, () => new Map())
-  return getOrInsert(known, `${side} ${kind} ${alike}`, () => smallCallsOf(type, side, kind, alike))
+  const known = small.getOrInsertComputed(type, () => new Map())
+  return known.getOrInsertComputed(`${side} ${kind} ${alike}`, () => smallCallsOf(type, side, kind, alike))
 }
 
 /** Returns the small calls of all observers of one side, followed by those of all its mutators. */

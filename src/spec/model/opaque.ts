@@ -4,7 +4,6 @@
  * matches those names one to one with the values that the code returns.
  */
 
-import { getOrInsert } from '../../caches.ts'
 import { keyOf } from './deep-equality.ts'
 import type { MadeUpForm } from './specification.ts'
 
@@ -71,7 +70,7 @@ export function unusedIn(...states: readonly unknown[]): string {
 export function canonical(key: string): string {
   if (!key.includes(MARK)) return key
   const names = new Map<string, string>()
-  return key.replace(NAMES, (name) => getOrInsert(names, name, () => `"${MARK}${names.size + 1}"`))
+  return key.replace(NAMES, (name) => names.getOrInsertComputed(name, () => `"${MARK}${names.size + 1}"`))
 }
 
 /** Returns the distinct placeholder names in a value, in the format of `keyOf`. */

@@ -1,6 +1,5 @@
 /** An in-memory store for chains. Like the real store, it supports nested savepoints, and a crash discards uncommitted writes. */
 
-import { getOrInsert } from '../../caches.ts'
 import type { KeyValueStore, Value } from '../../versions/author-api.ts'
 import { compareKeys, startOfListing } from '../../versions/key-order.ts'
 import type { ChainStore } from '../../versions/state-store.ts'
@@ -125,7 +124,7 @@ export class MemoryStore implements ChainStore {
   }
 
   #space(name: string): Space {
-    return getOrInsert(this.#spaces, name, () => new Space())
+    return this.#spaces.getOrInsertComputed(name, () => new Space())
   }
 
   #note(space: Space, key: string): void {

@@ -9,8 +9,9 @@ import { Nodes, type ServiceNode } from './nodes.ts'
 
 /** The daemon closes a connection that it considers unused after 45 s. */
 const IDLE_MS = 5 * 60_000
+const RELEASED_IDLE_MS = 2 * 60_000
 
-describe('a libp2p node with the service, among daemons of the previous release (SPEC N42; real processes)', function () {
+describe('a libp2p node with the service, in a fleet with the previous release (SPEC N42; real processes)', function () {
   this.timeout(IDLE_MS + 180_000)
   const fleet = LiveFleet.ofEachTest()
   beforeEach(() => unpackPrevious(fleet.directory))
@@ -40,12 +41,11 @@ describe('a libp2p node with the service, among daemons of the previous release 
     await cross('to the node', client.injectStatement.bind(client), () => upstart.status())
   }
 
-  it('one connection lasts for five idle minutes, and a pause then crosses it in either direction', async () => {
+  /** Without a listener, the node has only the connection that it has dialled. That one must last, and must then carry pauses. */
+  async function checkIdleConnection(daemon: Daemon, idleMs: number, services = {}): Promise<void> {
     await using stack = new AsyncDisposableStack()
     const nodes = stack.adopt(new Nodes(fleet), (all) => all.stop())
-    const daemon = await spawnReleased('daemon')
-    // Without a listener, the node has only the connection that it has dialled.
-    const node = await nodes.start('node', { bootstrap: daemon.addresses }, { addresses: { listen: [] } })
+    const node = await nodes.start('node', { bootstrap: daemon.addresses }, { addresses: { listen: [] }, services })
     await until('the daemon is a neighbour', () => node.services.upstart.status().neighbours.includes(daemon.peer))
     const listConnections = () => node.getConnections().map(({ id }) => id)
     const connections = listConnections()
@@ -54,12 +54,24 @@ describe('a libp2p node with the service, among daemons of the previous release 
     const closed = new AbortController()
     const begunMs = performance.now()
     node.addEventListener('connection:close', () => closed.abort())
-    await delay(IDLE_MS, undefined, { signal: closed.signal }).catch(() =>
+    await delay(idleMs, undefined, { signal: closed.signal }).catch(() =>
       assert.fail(`the connection was closed after ${Math.round((performance.now() - begunMs) / 1000)} s`)
     )
 
     await exchangePauses(node, await fleet.client(daemon.addresses))
     assert.deepEqual(listConnections(), connections)
+  }
+
+  it('one connection to a released daemon lasts for five idle minutes', async () => {
+    await checkIdleConnection(await spawnReleased('daemon'), IDLE_MS)
+  })
+
+  it('the connection of a released service to a current daemon lasts for two idle minutes', async () => {
+    const daemon = await fleet.spawn('daemon', 'daemon', [])
+    const released = await import(join(fleet.directory, 'package/dist/node/libp2p.js'))
+    const data = join(fleet.directory, 'released')
+    const upstart = released.upstart({ data, root: fleet.keys.rootBytes, sandbox: 'none', bootstrap: daemon.addresses })
+    await checkIdleConnection(daemon, RELEASED_IDLE_MS, { upstart })
   })
 
   it('a pause crosses between the node and a daemon to which it is not connected', async () => {

@@ -6,8 +6,8 @@ import { shell } from './machine.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 
-/** The last release with a retired overlay protocol, and the last one before the oldest supported release. */
-export const OLD_RELEASES = { '0.6.0': '5b01b704', '0.10.0': '6dd32237' } as const
+/** The last release before the oldest supported one. */
+export const OLD_RELEASES = { '0.11.0': 'a02fc1c5' } as const
 
 /** Returns a cached directory with `upstart-peer.tar.gz` and its unpacked contents, which include `bin/upstart`. */
 export async function buildFromHistory(commit: string, say: (line: string) => void): Promise<string> {

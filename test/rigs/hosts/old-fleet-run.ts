@@ -122,10 +122,11 @@ export class OldFleetRun {
     const old = join(this.#directory, release, 'bin/upstart')
     const onFirst = `ssh root@${first}`
     return [
-      '# The other commands keep working.',
-      withoutWaiting(`${old} deploy shop`),
-      ...['status', 'history', 'pause', 'resume', 'hasten 2', 'wait 2', 'undo', 'renew'].map((one) => `upstart ${one}`),
+      '# Until the update, the operator needs the command of the old release.',
+      ...isRefused('upstart status', `runs upstart-peer ${release}`),
       lacks('upstart doctor 2>&1 || true', 'TypeError'),
+      withoutWaiting(`${old} deploy shop`),
+      ...['hasten 2', 'wait 2'].map((one) => `${old} ${one}`),
       '# An operator updates one host by hand.',
       `scp ${this.#archive} root@${first}:`,
       `${onFirst} 'sh /opt/upstart-peer/install upstart-peer.tar.gz && systemctl restart upstart-peer'`,

@@ -1,9 +1,10 @@
 /**
- * `scripts/hosts --on update`: upstart-peer 0.10.0 sets up a host, and this release updates it. Units and remote scripts name modules
+ * `scripts/hosts --on update`: the previous release sets up a host, and this one updates it. Units and remote scripts name modules
  * by their paths (see scripts/released-paths.ts), so the scenario then checks each of those modules by its effect.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { type Machine, shell } from './machine.ts'
 import { publish, SECURITY, UPDATES } from './patch-image.ts'
 import type { Order } from './site.ts'
@@ -12,7 +13,7 @@ import { failsWith, lacks, SshHosts } from './ssh-hosts.ts'
 import { Checks } from './verdict.ts'
 
 const HOST = 'db-1'
-const EARLIER = '0.11.0'
+const EARLIER = OLDEST_SUPPORTED.release
 const ARCHIVE = 'fleet/upstart-peer.tar.gz'
 const TIMER = 'upstart-autopatch'
 const TIMER_MODULE = 'current/lib/node_modules/upstart-peer/dist/node/cli/local/patch-timer-main.js'

@@ -50,7 +50,7 @@ describe('the capabilities of a simulated peer', () => {
   it('are known to the other peers from the start, and their annex counts as traffic', () => {
     const { machines, world } = startFleet()
     const { annex, bytes } = machines[0]!.peer!.queries.view.annexes!.get(machines[1]!.id)!
-    assert.equal(annex.publishesWaits, true)
+    assert.equal(annex.takesAcceptances, true)
     const addedBytes = messageBytes(deltaWith({ annexes: [bytes] }), world) - messageBytes(deltaWith({}), world)
     assert.ok(addedBytes > JSON.stringify(annex).length)
   })

@@ -1,5 +1,4 @@
 /** A network in virtual time between `LonePeer`s. It also plays their disks for pieces, and their hosts. */
-import type { OverlayVersion } from '../../../node/peer/network/overlay-versions.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Annex, SignedAnnex } from '../../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../../src/overlay/protocol/events.ts'
@@ -15,7 +14,6 @@ const NEVER = Number.POSITIVE_INFINITY
 
 interface Member {
   readonly driver: LonePeer
-  readonly version: OverlayVersion
   /** The relays that hold a reservation for this peer. */
   readonly relays: Set<string>
   wakeAt: number
@@ -39,10 +37,9 @@ export class PeerNetwork {
   #pending: { at: number; to: string; act: () => void }[] = []
 
   /**
-   * @param version the newest version of the overlay protocol that the peer speaks
    * @param authority real keys, in place of those of `world`
    */
-  add(name: string, version: OverlayVersion = '1.3.0', init: Partial<PeerInit> = {}, authority?: Authority): LonePeer {
+  add(name: string, init: Partial<PeerInit> = {}, authority?: Authority): LonePeer {
     const seed = [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 1_000_000, 7)
     const own = { peer: name, addresses: [`address of ${name}`], seed, ...init }
     const onStep = (event: Event, effects: readonly Effect[]): void => {
@@ -50,7 +47,7 @@ export class PeerNetwork {
       for (const effect of effects) this.#perform(name, effect)
     }
     const driver = new LonePeer(own, undefined, { world: this.world, clock: this, authority, onStep, boots: false })
-    this.#members.set(name, { driver, version, relays: new Set(), wakeAt: NEVER })
+    this.#members.set(name, { driver, relays: new Set(), wakeAt: NEVER })
     driver.boot()
     return driver
   }

@@ -25,7 +25,7 @@ describe('transcripts of Peer.step', () => {
   beforeEach(() => {
     network = new PeerNetwork()
     network.now = Date.UTC(2027, 0, 1, 11, 59)
-    for (const peer of PEERS) network.add(peer, '1.3.0', { group: 'g' })
+    for (const peer of PEERS) network.add(peer, { group: 'g' })
     network.join(A, B)
     network.join(A, C)
     network.join(B, C)

@@ -33,8 +33,7 @@ type Own = 'copied' | 'linked'
 
 const APPLICATION_STUBS = '../node/platform/applications/sandbox'
 
-/** A bundle also runs on the peers of upstart-peer 0.11.0, which may have Node.js 24. */
-const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
+const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node26', legalComments: 'none' } as const
 const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' }
 
 const ownPackage = (own: Own): Plugin => ({

@@ -3,7 +3,6 @@
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
 import { performance } from 'node:perf_hooks'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { attempt, CallError, nameOf, notExecuted, Refusal } from '../../../../src/errors.ts'
 import { shortPeer } from '../../../../src/format.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
@@ -137,7 +136,7 @@ export class IncomingCalls {
     const record = resolved === undefined ? undefined : peer.objects.get(resolved.object)?.record()
     if (resolved === undefined || record === undefined || record.version === 0) return undefined
     if (version < record.lowest || version > record.highest) return undefined
-    getOrInsert(this.#served, className, () => new Map()).set(version, resolved)
+    this.#served.getOrInsertComputed(className, () => new Map()).set(version, resolved)
     return resolved
   }
 
@@ -152,14 +151,14 @@ export class IncomingCalls {
 
   #reportVersion(object: string, version: number): void {
     const hour = Math.floor(this.#init.peer.now / HOUR_MS)
-    const hours = getOrInsert(this.#reportedHours, object, () => new Map())
+    const hours = this.#reportedHours.getOrInsertComputed(object, () => new Map())
     if (hours.get(version) === hour) return
     hours.set(version, hour)
     this.#init.called(object, version)
   }
 
   #count(object: string, version: number, running: number, caller: number | null): void {
-    const counts = getOrInsert(this.#answered, object, () => [])
+    const counts = this.#answered.getOrInsertComputed(object, () => [])
     const known = counts.findLast((one) => one.version === version && one.running === running && one.caller === caller)
     if (known === undefined) counts.push({ object, version, running, caller, count: 1 })
     else known.count += 1

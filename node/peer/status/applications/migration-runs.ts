@@ -1,6 +1,5 @@
 /** Reports the runs of `migrateOnce` in the status, and says which of them keep a release from starting (SPEC L40 to L45). */
 
-import { getOrInsert } from '../../../../src/caches.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { crashesOf } from '../../../../src/overlay/protocol/recorded-kill.ts'
 import type { RunState } from '../../../../src/overlay/protocol/run-facts.ts'
@@ -168,7 +167,7 @@ export function listAwaitedRuns(status: Known): { upgrade: LoggedUpgrade; run: R
   return open.flatMap((upgrade) => {
     const { migrateOnce: run, version } = upgrade
     if (run === undefined || run.state === 'succeeded') return []
-    const awaited = getOrInsert(byObject, run.object, () => listAwaitedVersions(status, open, run.object))
+    const awaited = byObject.getOrInsertComputed(run.object, () => listAwaitedVersions(status, open, run.object))
     return awaited.includes(version) ? [{ upgrade, run }] : []
   })
 }

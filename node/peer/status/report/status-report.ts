@@ -1,7 +1,7 @@
 /** Builds a peer's status from the state of its core and its daemon. */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { getOrInsert, memoize } from '../../../../src/caches.ts'
+import { memoize } from '../../../../src/caches.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import { isAllRemoved } from '../../../../src/overlay/bundles/needed-bundles.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
@@ -626,7 +626,7 @@ export class Usage {
   of(objects: readonly string[], version: number): VersionUsage {
     const { schema } = this.#peer.log
     const lastCallOf = (object: string): number =>
-      getOrInsert(this.#lastCalls, object, () => readLastCalls(this.#peer, object))(version)
+      this.#lastCalls.getOrInsertComputed(object, () => readLastCalls(this.#peer, object))(version)
     const lastCall = Math.max(0, ...objects.map(lastCallOf))
     const isCovered = (name: string, at: number): boolean =>
       at <= version && objects.includes(schema.lineageOf(name) ?? '')

@@ -98,7 +98,7 @@ export interface PeerStatus {
   name: string | null
   /** The peer's previous name, or null if it was never renamed. */
   formerName: string | null
-  /** The peer's release of upstart-peer, such as `0.12.0+1a2b3c4d`, or null until its annex has arrived. */
+  /** The peer's release of upstart-peer, such as `0.13.0+1a2b3c4d`, or null until its annex has arrived. */
   release: string | null
   self: boolean
   connected: boolean

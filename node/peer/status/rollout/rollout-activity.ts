@@ -3,7 +3,6 @@
  * these words for each peer. They name a fault but not its cause, which is stated once for the whole fleet. `upstart explain`
  * shows the peer's complete reason.
  */
-import { getOrInsert } from '../../../../src/caches.ts'
 import { formatSome } from '../../../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../../../src/overlay/protocol/version-vector.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
@@ -265,7 +264,10 @@ export class Activities {
   }
 
   #isHalted(object: string, version: number): boolean {
-    return getOrInsert(this.#halted, `${object} ${version}`, () => isHalted(this.#status, object, version))
+    // The dashboard runs this code, and many browsers lack `getOrInsertComputed`.
+    const key = `${object} ${version}`
+    if (!this.#halted.has(key)) this.#halted.set(key, isHalted(this.#status, object, version))
+    return this.#halted.get(key)!
   }
 
   #describeCohortWait(object: string, record: ObjectRecord, until: number | undefined): string {

@@ -3,7 +3,6 @@
  * are upgrading, and how much time is left.
  */
 
-import { getOrInsert } from '../../../../src/caches.ts'
 import type { CensusReading } from '../../../../src/overlay/gossip/census.ts'
 import { countsOf } from '../../../../src/overlay/gossip/census-line.ts'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
@@ -169,7 +168,7 @@ function tallied(
   const { log } = peer
   const versions = new Map<number, VersionTally>()
   const at = (version: number): VersionTally =>
-    getOrInsert(versions, version, () => ({ version, run: 0, simulate: 0, failed: 0, phases: {} }))
+    versions.getOrInsertComputed(version, () => ({ version, run: 0, simulate: 0, failed: 0, phases: {} }))
   const countPhase = (version: number, phase: string): void => {
     at(version).phases[phase] = (at(version).phases[phase] ?? 0) + 1
   }

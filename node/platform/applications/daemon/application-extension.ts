@@ -1,6 +1,5 @@
 /** Says what each part of an application does at each moment of the supervisor (`../../../peer/daemon/objects/extension.ts`). */
 
-import { getOrInsert } from '../../../../src/caches.ts'
 import type { ForcedStop } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { CallDelivery, Running } from '../../../peer/daemon/calls/object-service.ts'
 import type {
@@ -62,7 +61,7 @@ export class ApplicationExtension implements ObjectExtension {
         launch: (launch) => launchWorker(this.#init, object, launch),
         reports: workerReports(object)
       })
-    return getOrInsert(this.#workers, object, create)
+    return this.#workers.getOrInsertComputed(object, create)
   }
 
   setLabels(labels: ApplicationExtensionInit['labels']): void {

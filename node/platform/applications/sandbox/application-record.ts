@@ -35,7 +35,7 @@ export interface MigrationRecord {
   history?: MigrationHistory | undefined
   /** The columns that existed before `migrate` changed the data, for the latest such versions that have a `revert`. */
   columnsBefore?: Record<number, Columns> | undefined
-  /** It is present if the last `migrate` that has changed the data has a `revert`. Release 0.11.0 drops this field. */
+  /** It is present if the last `migrate` that has changed the data has a `revert`. Releases before 0.12.0 did not write it. */
   lastChange?: MigratedData | undefined
   /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
   data: readonly string[]

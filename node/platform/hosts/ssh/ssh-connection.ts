@@ -12,7 +12,6 @@ import type { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { type Refusal, toRefusal } from '../../../../src/errors.ts'
 
 /**
@@ -130,7 +129,7 @@ export class SshConnection {
    */
   #explain(client: SshClient, failure: Refusal): Promise<Refusal> {
     const logInPlainly = () => client.logIn(['ControlPath=none', 'BatchMode=yes']).then(() => failure, toRefusal)
-    return getOrInsert(this.#explained, failure.problem, logInPlainly)
+    return this.#explained.getOrInsertComputed(failure.problem, logInPlainly)
   }
 
   /** With `auto`, a step that finds the master gone starts the next one. */

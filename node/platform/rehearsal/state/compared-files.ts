@@ -1,7 +1,6 @@
 /** Compares the files of two states, other than their SQLite databases. */
 import { readFileSync, statSync } from 'node:fs'
 import { join, parse } from 'node:path'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { statusOf } from '../../../library/program/installation-record.ts'
 import type { Outcome } from '../coverage.ts'
@@ -38,7 +37,7 @@ function indexNewFiles(before: Inventory, after: Inventory): (file: string) => s
     const size = sizeOf(before, file)
     const alike = bySize.get(size)
     if (alike === undefined) return []
-    const hashes = getOrInsert(byHash, size, () => Map.groupBy(alike, (one) => sha256OfFile(pathOf(after, one))))
+    const hashes = byHash.getOrInsertComputed(size, () => Map.groupBy(alike, (one) => sha256OfFile(pathOf(after, one))))
     return hashes.get(sha256OfFile(pathOf(before, file))) ?? []
   }
 }

@@ -1,7 +1,6 @@
 /** Compares the rows of the SQLite tables in two states, value by value. */
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { comparePlace, joinOutcomes, type Outcome, placeOf } from '../coverage.ts'
 import { type Finding, MAX_EXAMPLES, mergeFindings } from '../findings.ts'
@@ -188,7 +187,7 @@ function compareDatabase(file: string, before: Inventory, after: Inventory, only
     return database
   }
   const compareWith = (table: CountedTable, back: CountedTable): Finding[] => {
-    const database = getOrInsert(connections, back.file, () => open(back.file))
+    const database = connections.getOrInsertComputed(back.file, () => open(back.file))
     const columns = onlyLosses ? findRenames(database, table, back) : findNamesakes(table, back)
     const findings = compareRows({ database, table, back, columns, onlyLosses })
     if (!onlyLosses) return findings

@@ -3,7 +3,6 @@
  * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
  */
 
-import { getOrInsert } from '../../../../src/caches.ts'
 import { filesOf, ObjectState } from '../../../base/sqlite/object-state.ts'
 import { ChangeWatch } from '../../applications/sandbox/change-watch.ts'
 import parkState from '../../applications/sandbox/parked-state.ts'
@@ -35,7 +34,7 @@ export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
 const inventories = new Map<string, Inventory>()
 
 const inventoryOf = (state: string, reading: Reading): Inventory =>
-  getOrInsert(inventories, state, () => takeInventory(state, reading))
+  inventories.getOrInsertComputed(state, () => takeInventory(state, reading))
 
 const watches = new Map<string, ChangeWatch>()
 

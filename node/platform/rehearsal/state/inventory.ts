@@ -5,7 +5,6 @@
 import { closeSync, lstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { unlessCode } from '../../../../src/error-codes.ts'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
@@ -299,7 +298,10 @@ function countEntries(state: string, { readsEntries, locate }: Selection): Colle
   const query = `SELECT key, ${readsEntries === 'values' ? 'value' : 'NULL AS value'} FROM entry WHERE ${ownEntries('entry')}`
   for (const { key, value } of database.prepare(query).iterate()) {
     const name = prefixes.size > MAX_NAMES ? '' : prefixOf(String(key))
-    const prefix = getOrInsert(prefixes, name, (): Collection => ({ name, unit: 'entry', count: 0, filled: new Map() }))
+    const prefix = prefixes.getOrInsertComputed(
+      name,
+      (): Collection => ({ name, unit: 'entry', count: 0, filled: new Map() })
+    )
     prefix.count += 1
     if (value instanceof Uint8Array && name !== REPLICATED) countFilled(prefix.filled, decodeStored(value))
   }

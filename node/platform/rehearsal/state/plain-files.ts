@@ -2,7 +2,6 @@
 import { fstatSync, readFileSync, statSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { CsvError, parse } from 'csv-parse/sync'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { formatCount } from '../../../../src/format.ts'
 import { listLeaves } from '../../../../src/spec/invisibility/value-types.ts'
 import { PartsHash, partsOf, readPart, sha256OfFile } from '../../../base/files/file-contents.ts'
@@ -52,7 +51,7 @@ class Contents {
       const hash = this.addValue(value)
       if (field === undefined) continue
       if (!this.columns.has(field) && this.columns.size >= MAX_FIELDS) continue
-      getOrInsert(this.columns, field, () => [])[this.records] = hash
+      this.columns.getOrInsertComputed(field, () => [])[this.records] = hash
     }
     if (filled.length > 0) this.records += 1
   }

@@ -6,7 +6,6 @@ import { lstatSync, mkdtempSync, type Stats } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { pathToFileURL } from 'node:url'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { withoutCompanionSuffix } from '../../../../src/upgrade/application/application-paths.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { hasSameTime } from '../../../base/files/file-attributes.ts'
@@ -226,7 +225,8 @@ export class RealChanges {
   /** Lists the data of both states, as far as it may differ. */
   list(method: Method): [before: Inventory, after: Inventory] {
     const ranges = new Map<string, Ranges | undefined>()
-    const rangesOf = (path: string): Ranges | undefined => getOrInsert(ranges, path, () => this.#findChangedRows(path))
+    const rangesOf = (path: string): Ranges | undefined =>
+      ranges.getOrInsertComputed(path, () => this.#findChangedRows(path))
     // After a round trip, the prefixes have to be listed as compared even if their bytes are the same.
     const hasOtherBytes = (): boolean => method === 'values' || rangesOf(STATE_FILE)?.before.get('entry')?.length !== 0
     // A migration has just decoded every value, so doing that again adds little to the pause.
@@ -278,7 +278,7 @@ export class RealChanges {
   }
 
   #open(original: string): { path: string; location: string } {
-    return getOrInsert(this.#opened, original, () => {
+    return this.#opened.getOrInsertComputed(original, () => {
       const stamp = describeFiles(original)
       let path = original
       if (hasHotJournal(original)) {

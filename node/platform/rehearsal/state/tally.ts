@@ -1,5 +1,4 @@
 /** Collects the entries or files that differ, without keeping more than a few examples. */
-import { getOrInsert } from '../../../../src/caches.ts'
 import { explainError, type Outcome, placeOf, type Why } from '../coverage.ts'
 import { type Finding, MAX_EXAMPLES, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
@@ -71,11 +70,11 @@ export class Tally {
   #findingOf(change: Change, group: string, path: string): Finding {
     // A store with too many prefixes has a single collection.
     const subject = this.#unit === 'file' || this.#sizes.has(group) ? group : ''
-    const paths = getOrInsert(this.#paths, subject, () => new Set<string>())
+    const paths = this.#paths.getOrInsertComputed(subject, () => new Set<string>())
     if (path !== ROOT && paths.size < MAX_PATHS) paths.add(path)
     const fields = paths.has(path) ? [path] : []
     const key = [change, subject, ...fields].join('\n')
     const observed = { subject, unit: this.#unit, count: 0, of: this.#sizes.get(subject) ?? 0 }
-    return getOrInsert(this.#findings, key, () => judgeChange(change, { ...observed, fields }))
+    return this.#findings.getOrInsertComputed(key, () => judgeChange(change, { ...observed, fields }))
   }
 }

@@ -6,7 +6,6 @@ import { hash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { hasSameTime } from '../../../base/files/file-attributes.ts'
 import { sha256OfFile } from '../../../base/files/file-contents.ts'
 import { quoted } from '../../../base/sqlite/sqlite.ts'
@@ -87,7 +86,7 @@ class WrittenValues {
       isComputed: false,
       isOpaque: false
     })
-    return getOrInsert(this.#fields, JSON.stringify([unit, subject, field]), create)
+    return this.#fields.getOrInsertComputed(JSON.stringify([unit, subject, field]), create)
   }
 
   #skip(unit: WrittenField['unit'], subject: string, why: Why, element?: string): void {

@@ -12,7 +12,6 @@
  * stops before a fork that it knows, and a peer begins no run that is not on its chain.
  */
 
-import { getOrInsert } from '../../../caches.ts'
 import { shortenAtWord } from '../../../format.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { declaresDatabase } from '../../../upgrade/version-facts.ts'
@@ -230,7 +229,7 @@ export class MigrationRuns {
     const custodians = run.takesOver ? [] : this.#ledger.listCustodians(run.object, run.entry)
     const owing = custodians.filter((peer) => !this.#hasAccepted(peer, run))
     this.#handOvers.push(...owing.map((from) => ({ run: run.id, from })))
-    const heardAt = getOrInsert(this.#noticedAt, run.id, () => now) + HEARING_MS
+    const heardAt = this.#noticedAt.getOrInsertComputed(run.id, () => now) + HEARING_MS
     if (owing.length > 0) return Math.min(...owing.map((peer) => this.#membership.checkOn(peer, 0, now)))
     // A first run has no predecessor, and the host of the previous run may have lost a competing release in a restore.
     const { context } = this.#host

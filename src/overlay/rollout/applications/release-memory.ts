@@ -1,6 +1,5 @@
 /** Observes which releases are served and cleared, stores that, and exchanges it with other peers (SPEC L46). */
 
-import { getOrInsert } from '../../../caches.ts'
 import { peersInReason } from '../../../format.ts'
 import { evaluate } from '../../../schedule/conditions.ts'
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
@@ -236,7 +235,7 @@ export class ReleaseMemory {
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */
   #countSoak(object: string, entry: Entry, soakMs: number, isServing: boolean, now: number): number {
     const key = soakKeyOf(object, entry)
-    const soak = getOrInsert(this.#soaks, key, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
+    const soak = this.#soaks.getOrInsertComputed(key, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
     if (!isServing) {
       this.#soaks.set(key, { timer: new SoakTimer(), progress: soak.progress })
       return NEVER

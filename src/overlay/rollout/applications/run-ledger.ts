@@ -12,7 +12,6 @@
  * Until then, the ledger stores and publishes that a run is overridden, because the directive that says so may be dropped (T20).
  */
 
-import { getOrInsert } from '../../../caches.ts'
 import { type Directive, runOrderOf, stoppedRunOf } from '../../../statements/statement.ts'
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
@@ -124,8 +123,8 @@ export class RunLedger {
   #add(run: Run): void {
     this.#runs.set(run.id, run)
     if (run.sequence > 0) this.#ordered.add(run)
-    const ofEntry = getOrInsert(this.#byEntry, run.entry.hash, (): Run[] => [])
-    const ofObject = getOrInsert(this.#byObject, run.object, (): Run[] => [])
+    const ofEntry = this.#byEntry.getOrInsertComputed(run.entry.hash, (): Run[] => [])
+    const ofObject = this.#byObject.getOrInsertComputed(run.object, (): Run[] => [])
     for (const runs of [ofEntry, ofObject, this.#unsettled]) insertInOrder(runs, run)
   }
 

@@ -43,7 +43,7 @@ export class Decision {
   readonly #timer = new SoakTimer()
   /** After a failure that was not the version's fault, the earliest time of the next attempt and the reason for the delay. */
   #postponement: { obstacle: string; parts: ErrorParts; notBefore: number } | undefined
-  /** Whether the last verdict was a wait with an end time. Records have no field for that, because 0.11.0 would reject it. */
+  /** Whether the last verdict was a wait with an end time. Records have no field for that. */
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
   awaitsOutage = false

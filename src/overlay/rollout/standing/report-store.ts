@@ -103,7 +103,7 @@ export class ReportStore {
     this.#context.report('view')
   }
 
-  /** Stores of 0.7.0 have only the first kind of key, and 0.11.0 expects each report under the same key. */
+  /** Stores of 0.7.0 have only the first kind of key, and the previous release expects each report under the same key. */
   #keyOf(report: HaltReport): string {
     const isOfRelease = isApplication(decodeVersion(report.release.upgrade).kind)
     const isKnown = isOfRelease && report.kind !== 'code'

@@ -1,6 +1,5 @@
 /** Lets the parts of a peer, and its status, ask the pure functions of `src/upgrade/standing` about the versions in its upgrade log. */
 
-import { getOrInsert } from '../../../caches.ts'
 import { peersInReason } from '../../../format.ts'
 import { withoutGuards, withoutTiming } from '../../../schedule/gates.ts'
 import type { Halt } from '../../../schedule/guard.ts'
@@ -37,7 +36,7 @@ export class Standings {
   }
 
   of(object: string): ServiceEvidence {
-    return getOrInsert(this.#services, object, () => new LiveService(object, this.#sources, this.hosts))
+    return this.#services.getOrInsertComputed(object, () => new LiveService(object, this.#sources, this.hosts))
   }
 
   at(object: string, { version }: Numbered): VersionEvidence {

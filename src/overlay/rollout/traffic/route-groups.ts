@@ -3,7 +3,6 @@
  * S65). A slug looks like any other word, so a request counts for its own route and for each group that it may belong to. A wrong
  * group does little harm, because its healthy pages outweigh a broken one, which is still judged by itself.
  */
-import { getOrInsert } from '../../../caches.ts'
 import { ANY_ID, DIVERTED } from '../../protocol/route-window.ts'
 
 export const ANY_NAME = '**'
@@ -107,7 +106,7 @@ function findSlugs(probe: Segments, shapes: readonly Segments[]): string[] {
     const to = probe.findLastIndex((segment, at) => segment !== shape[at]) + 1
     if (from < 1 || to > lastWord || to - from > MAX_RUN) continue
     const prefix = `/${widen(probe, from, to).slice(1, to).join('/')}`
-    const names = getOrInsert(byPrefix, prefix, () => probe.slice(from, to).map((name) => new Set([name])))
+    const names = byPrefix.getOrInsertComputed(prefix, () => probe.slice(from, to).map((name) => new Set([name])))
     for (const [at, seen] of names.entries()) seen.add(shape[from + at]!)
   }
   return [...byPrefix].filter(([, names]) => names.every(({ size }) => size >= SLUG_NAMES)).map(([prefix]) => prefix)

@@ -22,13 +22,13 @@ describe('the commands that test an upgrade, with relative paths', function () {
   })
   after(() => project.remove())
 
-  it('pack accepts --strict and --rehearse, shows the progress of its check, and writes the file', async () => {
+  it('pack shows the progress of its check, and writes the file', async () => {
     const shares: number[] = []
     const progress = (text: string, share?: number) => {
       if (text === 'Store: comparing responses') shares.push(share!)
     }
     const paths = [at('v2'), '--parent', at('v1.upgrade'), '--root', at('root.json'), '-o', at('v2.upgrade')]
-    const args = ['pack', ...paths, '--sign', at('key'), '--strict', '--rehearse', '--effort', 'short']
+    const args = ['pack', ...paths, '--sign', at('key'), '--effort', 'short']
     const { code, error } = await runUpstart(args, undefined, { progress })
     assert.equal(code, 0, error)
     assert.ok(existsSync(project.path('v2.upgrade')))

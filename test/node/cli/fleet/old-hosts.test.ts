@@ -3,7 +3,7 @@ import type { Connection } from '../../../../node/cli/connection.ts'
 import { checkReleases, findOldHosts } from '../../../../node/cli/fleet/old-hosts.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { Refusal } from '../../../../src/errors.ts'
-import { isTooOld } from '../../../../src/supported-releases.ts'
+import { isTooOld, OldStatusRefusal } from '../../../../src/supported-releases.ts'
 import { ContextFleet } from '../context-fleet.ts'
 
 let context: ContextFleet
@@ -12,8 +12,10 @@ let context: ContextFleet
 function fleetOf(running: Record<string, string>) {
   const connect = async (_: Uint8Array, [name]: readonly string[]) => {
     const status = async () => {
-      if (running[name!] === undefined) throw new Refusal('Unreachable', 'no response')
-      return { release: running[name!] }
+      const release = running[name!]
+      if (release === undefined) throw new Refusal('Unreachable', 'no response')
+      if (isTooOld(release)) throw new OldStatusRefusal({ name: name!, release })
+      return { release }
     }
     return { status, close: async () => undefined } as unknown as Connection
   }
@@ -29,7 +31,7 @@ const recordOf = (name: string, release: string | null, connected = false) => ({
 })
 
 const statusOf = (more: object): Status =>
-  ({ peer: 'own', name: 'own', release: '0.11.0', peers: [], fleetProblems: [], ...more }) as unknown as Status
+  ({ peer: 'own', name: 'own', release: '0.12.0', peers: [], fleetProblems: [], ...more }) as unknown as Status
 
 describe('the peers that are too old for a new version (SPEC J3)', function () {
   this.timeout(60_000)
@@ -39,8 +41,8 @@ describe('the peers that are too old for a new version (SPEC J3)', function () {
   after(() => context.close())
 
   it('releases are compared by their numbers', () => {
-    const releases = ['0.2.0', '0.9.0+1ddd5fb0', '0.10.0', '0.11.0+a02fc1c5', '0.100.0', '1.0.0', 'unknown', null]
-    assert.deepEqual(releases.filter(isTooOld), ['0.2.0', '0.9.0+1ddd5fb0', '0.10.0'])
+    const releases = ['0.2.0', '0.9.0+1ddd5fb0', '0.11.0', '0.12.0+a3e1ee82', '0.100.0', '1.0.0', 'unknown', null]
+    assert.deepEqual(releases.filter(isTooOld), ['0.2.0', '0.9.0+1ddd5fb0', '0.11.0'])
   })
 
   it('a record counts only if its peer confirms it, or is connected and out of reach', async () => {
@@ -70,9 +72,10 @@ describe('the peers that are too old for a new version (SPEC J3)', function () {
 
   it('the refusal names the host, its release and both ways forward', async () => {
     await checkReleases(fleetOf({}), statusOf({}))
-    await assert.rejects(checkReleases(fleetOf({}), statusOf({ release: '0.10.0+6dd32237' })), {
+    const status = statusOf({ peers: [recordOf('web-2', '0.11.0')] })
+    await assert.rejects(checkReleases(fleetOf({ 'web-2': '0.11.0+a02fc1c5' }), status), {
       name: 'PeerTooOld',
-      message: /^own runs upstart-peer 0\.10\.0, .*nothing was signed.*0\.11\.0 first.*a02fc1c5.*--full-stop$/
+      message: /^web-2 runs upstart-peer 0\.11\.0, .*nothing was signed.*0\.12\.0 first.*a3e1ee82.*--full-stop$/
     })
   })
 })

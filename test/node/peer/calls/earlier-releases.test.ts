@@ -1,4 +1,4 @@
-/** SPEC N21: the call protocol between the code of this release and that of 0.11.0, in every combination. */
+/** SPEC N21: the call protocol between the code of this release and that of the previous one, in every combination. */
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -10,7 +10,7 @@ import { CallError, type CallErrorName } from '../../../../src/errors.ts'
 import { positionAt } from '../../../../src/versions/call-order.ts'
 import { unpackPrevious } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { FLEET, record } from '../network/contract.ts'
+import { FLEET, record, until } from '../network/contract.ts'
 import { createMemoryNetwork, MemoryHub } from '../network/memory-network.ts'
 
 const PRESENT = { createCalls, CallError, Encoded }
@@ -30,7 +30,7 @@ describe('calls: between releases', () => {
     await import(join(directory, 'package/dist/node/base/startup/bundled-dependencies.js'))
     const paths = ['node/peer/calls/connections.js', 'node/base/encoding/encoded-value.js', 'src/errors.js']
     const modules = await Promise.all(paths.map((path) => import(join(directory, 'package/dist', path))))
-    releases['0.11.0'] = Object.assign({}, ...modules)
+    releases['previous'] = Object.assign({}, ...modules)
   })
   after(() => removeDirectory(directory))
   afterEach(async () => {
@@ -69,8 +69,8 @@ describe('calls: between releases', () => {
 
   for (const [from, to] of [
     ['present', 'present'],
-    ['present', '0.11.0'],
-    ['0.11.0', 'present']
+    ['present', 'previous'],
+    ['previous', 'present']
   ] as const)
     for (const isPeer of [true, false])
       it(`N9: a ${isPeer ? 'peer' : 'client'} of ${from} learns the outcome and the crash from ${to}`, async () => {
@@ -93,31 +93,33 @@ describe('calls: between releases', () => {
 
   it('V19: the position of a nested call crosses in both directions', async () => {
     const position = positionAt(1)
-    assert.equal((await (await connect('present', '0.11.0'))({ position })).position, position)
-    assert.equal((await (await connect('0.11.0', 'present'))({ position })).position, position)
+    assert.equal((await (await connect('present', 'previous'))({ position })).position, position)
+    assert.equal((await (await connect('previous', 'present'))({ position })).position, position)
   })
 
-  it('N29: only a peer of this release is asked to check for shared data', async () => {
-    assert.equal((await (await connect('present', 'present'))({ needsSharedData: true })).needsSharedData, true)
-    assert.equal((await (await connect('present', '0.11.0'))({ needsSharedData: true })).needsSharedData, undefined)
+  it('N29, Q48, V23: the flags of a call cross in both directions', async () => {
+    const flags = { needsSharedData: true, isFromRehearsal: true, via: 'gateway' } as const
+    assert.partialDeepStrictEqual(await (await connect('present', 'previous'))(flags), flags)
+    assert.partialDeepStrictEqual(await (await connect('previous', 'present'))(flags), flags)
   })
 
-  it('Q48: the mark of a rehearsal is a flag, which a call id does not set', async () => {
-    const call = await connect('present', 'present')
-    assert.equal((await call({ isFromRehearsal: true })).isFromRehearsal, true)
+  it('Q48: a call id does not set the mark of a rehearsal', async () => {
+    const call = await connect('previous', 'present')
     assert.ok(!(await call({ callId: PREFIXED, by: 'Shop' })).isFromRehearsal)
   })
 
-  it('Q48: a peer of 0.11.0 gets the prefix only with a marked call', async () => {
-    const call = await connect('present', '0.11.0')
-    for (const callId of ['one', 'x'.repeat(200)])
-      assert.match((await call({ callId, isFromRehearsal: true })).callId, /^upstart-rehearsal:/)
-    assert.doesNotMatch((await call({ callId: PREFIXED })).callId, /^upstart-rehearsal:/)
-  })
-
-  it('Q48: the prefix marks the call of an object on 0.11.0, but not that of its gateway', async () => {
-    const call = await connect('0.11.0', 'present')
-    assert.equal((await call({ callId: PREFIXED, by: 'Shop' })).isFromRehearsal, true)
-    assert.equal((await call({ callId: PREFIXED })).isFromRehearsal, false)
+  it('N42: the idle wire of an embedded peer is accepted, but carries no call', async () => {
+    const hub = new MemoryHub()
+    const near = await createMemoryNetwork({ hub, fleet: FLEET, peer: 'caller1x' })
+    const far = await createMemoryNetwork({ hub, fleet: FLEET, peer: 'callee1x' })
+    const serving = createCalls({ wires: far })
+    await serving.serve(() => assert.fail('a call was served'))
+    for (const network of [near, far]) record(network)
+    closers.push(...[serving, near, far].map((one) => () => one.close()))
+    const wire = await near.wire(far.peer, far.addresses(), 'call/1.1.0')
+    wire.listen({ data: () => assert.fail('the wire has responded'), closed: () => undefined })
+    assert.ok(wire.open)
+    wire.send(Uint8Array.of(0))
+    await until('the wire is closed', () => !wire.open)
   })
 })

@@ -1,4 +1,4 @@
-/** SPEC N21: calls between a real peer and a real client of 0.11.0, and those of this release. */
+/** SPEC N21: calls between a real peer and a real client of the previous release, and those of this one. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -23,10 +23,10 @@ export default class Probe {
 const UPGRADE = `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: 1, description: 'probe', classes: { Probe: { object: './probe.js' } } })`
 
-type Release = '0.11.0' | 'present'
-const RELEASES: readonly Release[] = ['0.11.0', 'present']
+type Release = 'previous' | 'present'
+const RELEASES: readonly Release[] = ['previous', 'present']
 
-describe('calls in a fleet with 0.11.0 (real processes)', function () {
+describe('calls in a fleet with the previous release (real processes)', function () {
   this.timeout(2 * BOUND_MS)
   const fleet = LiveFleet.ofSuite()
   const peers = {} as Record<Release, Daemon>
@@ -44,14 +44,14 @@ describe('calls in a fleet with 0.11.0 (real processes)', function () {
     await import(join(released, '../dist/node/base/startup/bundled-dependencies.js'))
     const create = {
       present: createClient,
-      '0.11.0': (await import(join(released, '../dist/node/index.js'))).createClient
+      previous: (await import(join(released, '../dist/node/index.js'))).createClient
     }
     for (const release of RELEASES) {
       ports[release] = await freePort()
       const flags = ['--gateway', `Probe@1=127.0.0.1:${ports[release]}`]
       const earlier = { program: join(released, 'bin/upstart-peer.js'), environment: { NODE_OPTIONS: '' } }
-      const init = { flags, ...(release === '0.11.0' && earlier) }
-      peers[release] = await fleet.spawn(release.replaceAll('.', '-'), 'g0', fleet.bootstrap, init)
+      const init = { flags, ...(release === 'previous' && earlier) }
+      peers[release] = await fleet.spawn(release, 'g0', fleet.bootstrap, init)
       clients[release] = await create[release]({ root: fleet.keys.rootBytes, peers: peers[release].addresses })
       fleet.clients.push(clients[release])
     }
@@ -78,8 +78,8 @@ describe('calls in a fleet with 0.11.0 (real processes)', function () {
 
   for (const [from, to] of [
     ['present', 'present'],
-    ['present', '0.11.0'],
-    ['0.11.0', 'present']
+    ['present', 'previous'],
+    ['previous', 'present']
   ] as const)
     it(`Q48: a client of a gateway on ${from} cannot hide its call from a peer of ${to}`, async () => {
       const countServed = async (): Promise<number> => (await clients[to].status()).served![0]!.calls

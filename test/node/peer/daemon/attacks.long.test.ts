@@ -99,7 +99,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     const node = await createNode({ key: await createPeerKey(), listen: [] }, () => false)
     try {
       const connection = await node.dial(multiaddr(victim.addresses()[0]!))
-      const protocol = protocolOf(fleet.keys.trust.fleet, 'call/1.1.0')
+      const protocol = protocolOf(fleet.keys.trust.fleet, 'call/1.3.0')
       const open = () => connection.newStream(protocol, { maxOutboundStreams: STREAMS, negotiateFully: false })
       assert.equal((await open()).status, 'open')
       const opened = await Promise.allSettled(Array.from({ length: STREAMS }, open))
@@ -118,7 +118,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     const claim = Buffer.alloc(4)
     claim.writeUInt32BE(4 * 1024 * 1024)
     const wires = await Promise.all(
-      ['call/1.1.0', 'control', 'overlay/1.3.0'].map((name) => one.network.wire(victim.id, victim.addresses(), name))
+      ['call/1.3.0', 'control', 'overlay/1.4.0'].map((name) => one.network.wire(victim.id, victim.addresses(), name))
     )
     for (const wire of wires) wire.send(Buffer.concat([claim, Buffer.alloc(1000)]))
     for (let time = 0; time < 20; time++) assert.equal(await contains(1), true)

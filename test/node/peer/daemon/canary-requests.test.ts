@@ -22,8 +22,8 @@ class TwoPeers {
 
   constructor() {
     const { network } = this
-    network.add(CANARY, undefined, { labels: { ring: 'early' }, annex: { countsTraffic: true } })
-    network.add(FOLLOWER, undefined, { annex: { countsTraffic: true } })
+    network.add(CANARY, { labels: { ring: 'early' }, annex: { countsTraffic: true } })
+    network.add(FOLLOWER, { annex: { countsTraffic: true } })
     network.join(FOLLOWER, CANARY)
     network.driver(CANARY).inject()
     network.run(60_000)

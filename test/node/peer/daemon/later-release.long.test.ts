@@ -1,4 +1,4 @@
-/** SPEC U5: real peers of this release and of 0.11.0 get the documents of a later release. */
+/** SPEC U5: real peers of this release and of the previous one get the documents of a later release. */
 import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -59,7 +59,7 @@ describe('U5: the documents of a later release, on real peers', function () {
   })
   afterEach(() => later.network.close())
 
-  it('a record, a statement and an entry reach every peer of this release, and no peer of 0.11.0', async () => {
+  it('a record, a statement and an entry reach every peer of both releases', async () => {
     const old = await spawnEarlier()
     const oldClient = await fleet.client(old.addresses)
     await until('the old peer serves', () => allAt(first.status(), 'IntSet', 1, 3))
@@ -68,17 +68,16 @@ describe('U5: the documents of a later release, on real peers', function () {
     // An operator's statement takes the path of a broadcast.
     await client.injectStatement(pauseWith(OPTIONAL))
     await send(entry)
-    await until('both peers upgrade', () => allAt(second.status(), 'IntSet', 2, 2))
+    await until('all peers upgrade', () => allAt(second.status(), 'IntSet', 2, 3))
     await until('the record is forwarded', () => knows(second, later.key.peer))
     await until('the statement is forwarded', () => second.status().pauses.length === 1)
     assert.equal(second.status().head.hash, parseEntry(entry).hash)
 
-    await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
-    await until('the old peer has all that it can read', async () => {
-      const status = await oldClient.status()
-      return status.pauses.length === 1 && allAt(status, 'IntSet', 2, 2)
+    await until('the old peer has the record and the statement', async () => {
+      const { pauses, peers } = await oldClient.status()
+      return pauses.length === 1 && peers.some(({ peer }) => peer === later.key.peer)
     })
-    assert.equal((await oldClient.status()).head.version, 1)
+    assert.equal((await oldClient.status()).head.hash, parseEntry(entry).hash)
     assert.deepEqual(
       old.stderr.filter((line) => /Malformed|Unrecognized|invalid/.test(line)),
       []

@@ -84,11 +84,11 @@ describe('peers that are too old (SPEC J3)', () => {
     old.send(network.peer, WANT)
     await assert.rejects(network.connect(OTHER, old.addresses()), {
       name: 'PeerTooOld',
-      message: /^web-2 runs upstart-peer 0\.10\.0, .* 0\.11\.0 or newer.*a02fc1c5.*upstart host update --full-stop$/
+      message: /^web-2 runs upstart-peer 0\.10\.0, .* 0\.12\.0 or newer.*a3e1ee82.*upstart host update --full-stop$/
     })
     await old.close()
     await until('the problem ends', () => reported().length === 0)
-    known = { incarnation: 2, release: '0.11.0' }
+    known = { incarnation: 2, release: '0.12.0' }
     await (await join(2)).close()
     assert.deepEqual(heard.slice(0, 5), ['connected', 'neighbour', 'disconnected', 'connected', 'neighbour'])
   })
@@ -103,7 +103,7 @@ describe('peers that are too old (SPEC J3)', () => {
     const old = new MemoryTransport(hub, OTHER)
     hub.join(old)
     await old.dial(network.peer, network.addresses())
-    const wire = (await old.open(network.peer, protocolOf(FLEET, 'overlay/1.2.0')))!
+    const wire = (await old.open(network.peer, protocolOf(FLEET, 'overlay/1.3.0')))!
     wire.listen({ data: () => undefined, closed: () => undefined })
     return { old, wire }
   }
@@ -114,7 +114,7 @@ describe('peers that are too old (SPEC J3)', () => {
     await until('it is reported', () => reported().length === 1)
     await assert.rejects(network.connect(OTHER, old.addresses()), {
       name: 'PeerTooOld',
-      message: / at web-2 port 4001 runs .* before 0\.7\.0/
+      message: / at web-2 port 4001 runs .* before 0\.12\.0/
     })
     await old.close()
     await until('the problem ends', () => reported().length === 0)

@@ -110,7 +110,7 @@ describe('provided functions and the caller (real processes)', function () {
     assert.deepEqual(rollback?.manifest.classes[0]?.needs, { provided: ['read', 'write'] })
   })
 
-  it('V22 V23 a peer of 0.11.0 is an unknown kind of caller, and makes the fleet refuse provided functions', async () => {
+  it('V22 V23 a daemon of the previous release names its caller, and learns of a version that needs provided functions', async () => {
     await unpackPrevious(fleet.directory)
     const peer = await startProgram(fleet, 'new', { provide: { read: observer(() => 1) } })
     const old = await fleet.spawn('old', 'old', peer.addresses(), {
@@ -123,12 +123,11 @@ describe('provided functions and the caller (real processes)', function () {
     await until('both serve', () => serves(peer, 1) && isKnown(), 180_000)
     assert.deepEqual(await callProbe(peer, 1, 'relay', [peer.id], { to: { peer: old.peer } }), {
       peer: old.peer,
-      via: 'unknown'
+      via: 'class'
     })
-    await assert.rejects(injectInto(peer, await packProbe(fleet, { provided: ['read'] })), {
-      name: 'PeerTooOld',
-      message: /version 2 needs provided functions, which upstart-peer 0.11.0 on .* does not support/
-    })
-    assert.equal(peer.status().head.version, 1)
+    await injectInto(peer, await packProbe(fleet, { provided: ['read'] }))
+    const client = await fleet.client(old.addresses)
+    const isWaiting = async () => (await client.status()).objects['Probe']?.why?.kind === 'provision'
+    await until('the daemon waits for the function', isWaiting, 180_000)
   })
 })

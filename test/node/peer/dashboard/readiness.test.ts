@@ -24,7 +24,7 @@ class BalancedFleet {
   constructor(groupOf: (name: string) => string | null = () => null) {
     const { network } = this
     for (const name of NAMES) {
-      network.add(name, undefined, { group: groupOf(name), annex: { countsTraffic: true } })
+      network.add(name, { group: groupOf(name), annex: { countsTraffic: true } })
       const now = () => network.now
       const metrics = new CallMetrics({ post: (event) => network.step(name, event), now })
       const published = (object: string) => network.peer(name).queries.objects.get(object)?.publishedTraffic?.recent

@@ -233,7 +233,7 @@ export function networkContract(form: Form): void {
       for (const [what, bytes] of wrong) {
         const evil = await make()
         await meet(evil, a)
-        const wire = await evil.network.wire(a.network.peer, a.network.addresses(), 'overlay/1.3.0')
+        const wire = await evil.network.wire(a.network.peer, a.network.addresses(), 'overlay/1.4.0')
         wire.listen({ data: () => undefined, closed: () => undefined })
         wire.send(bytes)
         await until(what, () => a.disconnected.some(([peer]) => peer === evil.network.peer))

@@ -127,7 +127,7 @@ describe('network: sessions', () => {
           handlers = own
         }
       }
-      outbound.attach(wire as unknown as Wire, '1.3.0', () => undefined)
+      outbound.attach(wire as unknown as Wire, () => undefined)
       return { sent, handlers: handlers! }
     }
     const first = attach()

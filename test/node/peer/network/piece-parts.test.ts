@@ -129,7 +129,7 @@ describe('pieces in parts', () => {
       },
       listen: () => undefined
     }
-    outbound.attach(wire as unknown as Wire, '1.3.0', () => undefined)
+    outbound.attach(wire as unknown as Wire, () => undefined)
     const bytes = new Uint8Array(PIECE_BYTES).map((_, index) => index)
     void outbound.sendPiece({ kind: 'piece', bundle: BUNDLE, index: 7, bytes })
     outbound.send({ kind: 'want', bundle: BUNDLE, index: 1 })

@@ -1,52 +1,68 @@
-/** The statuses are those that each release printed when it was frozen. */
+/** The statuses are those that each release printed when it was frozen. A peer with a real network sends them. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Connection } from '../../../../node/cli/connection.ts'
-import { completeOldStatus } from '../../../../node/peer/status/report/earlier-releases.ts'
+import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
+import type { Network } from '../../../../node/peer/network/network.ts'
+import { type ControlHandlers, serveControl } from '../../../../node/peer/network/operator-protocol.ts'
+import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
 import { PREVIOUS, releasesBefore } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { unpackStored } from '../../../rigs/release-fixtures/stored-archive.ts'
 import { testFleet } from '../../../src/upgrade/fleet.ts'
-import { runUpstart } from '../../cli/run-upstart.ts'
+import { inProcess } from '../../cli/in-process.ts'
+import { record } from '../network/contract.ts'
 
 const RELEASES = join(import.meta.dirname, '../../../fixtures/releases')
 
-describe('the status of a peer that is too old (SPEC J3)', function () {
+describe('the status of a peer of an earlier release (SPEC J3)', function () {
   this.timeout(60_000)
+  const { rootBytes, trust } = testFleet()
   let directory: string
-  before(() => {
+  let network: Network
+  let sent: Status
+  before(async () => {
     directory = mkdtempSync(join(tmpdir(), 'old-status-'))
-    writeFileSync(join(directory, 'root.json'), testFleet().rootBytes)
+    writeFileSync(join(directory, 'root.json'), rootBytes)
+    network = await createNetwork({ fleet: trust.fleet, key: await createPeerKey(), listen: ['/ip4/127.0.0.1/tcp/0'] })
+    record(network)
+    const fault = (error: unknown) => assert.fail(String(error))
+    await serveControl(network, { admit: () => undefined, status: () => sent, fault } as unknown as ControlHandlers)
   })
-  after(() => removeDirectory(directory))
+  after(async () => {
+    await network.close()
+    removeDirectory(directory)
+  })
 
-  function readFrozenStatus(release: string): Status {
+  function sendFrozenStatus(release: string): void {
     unpackStored(join(RELEASES, release), directory, ['./answers.json'])
     const answers: [string[], Status][] = JSON.parse(readFileSync(join(directory, 'answers.json'), 'utf8'))
-    return answers.find(([[command]]) => command === 'status')![1]
+    sent = answers.find(([[command]]) => command === 'status')![1]
   }
 
-  for (const release of releasesBefore(PREVIOUS)) {
-    it(`${release}: the commands show it, and status names both ways forward`, async () => {
-      const status = completeOldStatus(readFrozenStatus(release))
-      const connect = async () =>
-        ({ status: async () => status, close: async () => undefined }) as unknown as Connection
-      const run = async (...args: string[]): Promise<string> => {
-        const { code, out, error } = await runUpstart(
-          [...args, '--root', join(directory, 'root.json'), '--peer', 'any'],
-          connect
-        )
-        assert.equal(code, 0, error)
-        assert.doesNotMatch(out, /undefined|NaN/)
-        return out
+  const run = (...args: string[]) =>
+    inProcess(directory, [...args, '--root', 'root.json', '--peer', network.addresses()[0]!], 'upstart')
+
+  for (const release of releasesBefore(PREVIOUS))
+    it(`${release}: the commands name its release and both ways forward`, async () => {
+      sendFrozenStatus(release)
+      const message = `runs upstart-peer ${release.split('-')[0]}, .* 0.12.0 or newer.*a3e1ee82.*--full-stop`
+      for (const command of ['status', 'explain']) {
+        const { code, error } = await run(command)
+        assert.equal(code, 1)
+        assert.match(error, new RegExp(message, 's'))
       }
-      const message = `runs upstart-peer ${release.split('-')[0]}, .* 0.11.0 or newer.*a02fc1c5.*--full-stop`
-      assert.match(await run('status'), new RegExp(message))
-      assert.match(await run('status', '--verbose'), /KV/)
-      assert.match(await run('explain'), /KV/)
     })
-  }
+
+  it('the commands show the status of the previous release', async () => {
+    sendFrozenStatus(PREVIOUS)
+    for (const args of [['status', '--verbose'], ['explain']]) {
+      const { code, out, error } = await run(...args)
+      assert.equal(code, 0, error)
+      assert.match(out, /KV/)
+      assert.doesNotMatch(out, /undefined|NaN/)
+    }
+  })
 })

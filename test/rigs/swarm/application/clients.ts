@@ -5,7 +5,6 @@
 import { CallMetrics } from '../../../../node/peer/daemon/calls/call-metrics.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { RequestTrouble } from '../../../../sim/swarm/application-episode.ts'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { type CallSample, CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
 import { routeOf } from '../../../../src/overlay/protocol/route-window.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
@@ -83,7 +82,7 @@ export class Clients {
   }
 
   #record(machine: Machine, release: ShippedRelease, { calls, failed }: CallSample): void {
-    const counts = getOrInsert(release.requests, machine.index, () => ({ successes: 0, failures: 0 }))
+    const counts = release.requests.getOrInsertComputed(machine.index, () => ({ successes: 0, failures: 0 }))
     counts.successes += calls - failed
     counts.failures += failed
     if (2 * failed > calls) counts.mostFailedAtMs = machine.kernel.now

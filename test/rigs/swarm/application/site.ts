@@ -10,7 +10,6 @@ import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import { scenario } from '../../../../sim/scenario.ts'
 import { type ApplicationEpisode, type Moment, SPARE_HOSTS } from '../../../../sim/swarm/application-episode.ts'
 import { Journal } from '../../../../sim/swarm/journal.ts'
-import { getOrInsert } from '../../../../src/caches.ts'
 import { MAX_REPORTED_HOPS } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { Effect, Event, HostCommand } from '../../../../src/overlay/protocol/events.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
@@ -413,7 +412,7 @@ export class ApplicationSite implements Witness {
   /** A daemon publishes from which version its host came to each release, and `undo` reads from that which ones were skipped. */
   #publishHops(machine: Machine, version: number): void {
     const { index } = machine
-    const hops = getOrInsert(this.#hops, index, () => [])
+    const hops = this.#hops.getOrInsertComputed(index, () => [])
     const from = this.chronicle.installed.get(index) ?? 0
     if (from !== version && this.packed.has(version)) hops.push([from, version])
     const migrations = { [OBJECT]: { version, changed: [], unchanged: hops.slice(-MAX_REPORTED_HOPS) } }

@@ -82,7 +82,7 @@ describe('B13 the kept releases', () => {
   it('stay on every host, although each bundle has only three keepers', () => {
     const hosts = open(0, 3)
     const others = ['peer-c', 'peer-d']
-    for (const name of others) hosts.network.add(name, undefined, initOf(3))
+    for (const name of others) hosts.network.add(name, initOf(3))
     for (const [at, name] of others.entries())
       for (const known of [...HOSTS, ...others.slice(0, at)]) hosts.network.join(name, known)
     hosts.settle()

@@ -112,7 +112,7 @@ describe('annexes between peers (SPEC O29)', () => {
   it('in a fleet larger than the view annexes are stored where records are, and cause no extra rounds @long', () => {
     const names = Array.from({ length: 24 }, (_, index) => `member${String(index).padStart(2, '0')}`)
     const limits = { view: 12, strangers: 12 }
-    for (const name of names) fleet.add(name, '1.3.0', { limits })
+    for (const name of names) fleet.add(name, { limits })
     for (const [index, name] of names.entries())
       for (const step of [1, 7]) fleet.join(name, names[(index + step) % names.length]!)
     fleet.run(20 * MINUTE_MS)
@@ -141,7 +141,7 @@ describe('annexes between peers (SPEC O29)', () => {
   it('in a fleet larger than the view, the neighbours of a restarted peer receive its annex without a full exchange', () => {
     const names = Array.from({ length: 14 }, (_, index) => `member${String(index).padStart(2, '0')}`)
     const limits = { view: 8, strangers: 3, degree: 3, degreeMax: 5 }
-    for (const name of names) fleet.add(name, '1.3.0', { limits, annex: { relays: RELAYS } })
+    for (const name of names) fleet.add(name, { limits, annex: { relays: RELAYS } })
     for (const one of names) for (const other of names) if (one < other) fleet.way(one, other)
     chain(...names)
     fleet.run(20 * MINUTE_MS)
@@ -159,7 +159,7 @@ describe('annexes between peers (SPEC O29)', () => {
   })
 
   it('a neighbour that asks again receives the annex again, because it may have restarted', () => {
-    for (const name of ['one', 'two']) fleet.add(name, '1.3.0', { annex: { relays: RELAYS } })
+    for (const name of ['one', 'two']) fleet.add(name, { annex: { relays: RELAYS } })
     chain('one', 'two')
     fleet.run(MINUTE_MS)
     fleet.sent.length = 0

@@ -19,7 +19,7 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
   function meet(left: readonly Entry[], right: readonly Entry[]): void {
     const { network } = hosts
     for (const [name, entries] of Object.entries({ left, right })) {
-      const { peer } = network.add(name, undefined, { classes: [] })
+      const { peer } = network.add(name, { classes: [] })
       for (const entry of entries) peer.queries.log.add(entry)
     }
     network.join('left', 'right')

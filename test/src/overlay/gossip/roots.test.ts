@@ -40,7 +40,7 @@ function start(size: number, files: readonly Uint8Array[] = [], tickets: readonl
     const bootstrap = ids.slice(0, at).map((peer) => ({ peer, addresses: ['/'] }))
     for (const { peer } of bootstrap) fleet.way(id, peer)
     const ticket = tickets[at] === undefined ? {} : { ticket: tickets[at] }
-    fleet.add(id, '1.3.0', { addresses: ['/'], bootstrap, ...ticket }, signingOf(at + 1, files[at]))
+    fleet.add(id, { addresses: ['/'], bootstrap, ...ticket }, signingOf(at + 1, files[at]))
   }
   fleet.run(2000)
   return fleet

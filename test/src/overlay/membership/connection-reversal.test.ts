@@ -49,7 +49,7 @@ describe('peers that cannot be dialled', () => {
   it('a peer that announces no address connects from its side, without a relay', () => {
     fleet.add('peerHub')
     fleet.relay('peerHub')
-    fleet.add('homeOne', '1.3.0', { addresses: [], limits: { degree: 1 } })
+    fleet.add('homeOne', { addresses: [], limits: { degree: 1 } })
     fleet.join('homeOne', 'peerHub')
     fleet.run(MINUTE_MS)
     fleet.add('peerTwo')

@@ -35,7 +35,7 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
   /** Returns two hosts that run Shop, and whose third member is known to be offline. */
   function loseThirdHost(): ServiceHosts {
     const hosts = new ServiceHosts()
-    hosts.network.add('peer-c', undefined, { group: 'g' })
+    hosts.network.add('peer-c', { group: 'g' })
     for (const host of HOSTS) hosts.network.join(host, 'peer-c')
     hosts.state({ what: 'roster', group: 'g', number: 2, members: [...HOSTS, 'peer-c'] })
     hosts.ship('Shop')

@@ -40,7 +40,7 @@ export class ServiceHosts {
     Object.assign(this.network.world.roots[0]!, { expires: this.network.now + 365 * 24 * 3_600_000 })
     for (const name of HOSTS) {
       const annex = { release: this.#releases[name]! }
-      this.network.add(name, undefined, { group: 'g', labels: { role: name }, annex, isLean: false, ...init })
+      this.network.add(name, { group: 'g', labels: { role: name }, annex, isLean: false, ...init })
     }
     this.network.join(...HOSTS)
     this.state({ what: 'roster', group: 'g', number: 1, members: HOSTS })

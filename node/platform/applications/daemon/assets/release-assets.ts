@@ -6,7 +6,6 @@
 
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { getOrInsert } from '../../../../../src/caches.ts'
 import { errorMessage, unlessMissing } from '../../../../../src/error-codes.ts'
 import { attempt, Refusal } from '../../../../../src/errors.ts'
 import { pendingVersion } from '../../../../../src/overlay/bundles/needed-bundles.ts'
@@ -124,7 +123,7 @@ export class ReleaseAssets {
   }
 
   #openStore(object: string): AssetStore {
-    return getOrInsert(this.#stores, object, () => new AssetStore(join(this.#directory, object)))
+    return this.#stores.getOrInsertComputed(object, () => new AssetStore(join(this.#directory, object)))
   }
 
   /** Returns null if the version has no assets, and undefined if its bundle is not on this host. */

@@ -7,7 +7,6 @@
  */
 
 import { basename } from 'node:path'
-import { getOrInsert } from '../../../../../src/caches.ts'
 import { didYouMean } from '../../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../../src/errors.ts'
 import type { ObjectState } from '../../../../../src/overlay/protocol/lifecycle.ts'
@@ -85,7 +84,7 @@ export class Tasks {
       for (const [object, { state, why }] of init.core.objects) {
         this.#durable.set(object, state)
         if (state.phase.name !== 'waiting' || !LAST_WAITS.has(why?.kind)) this.#turns.delete(object)
-        else if (why?.kind === 'task') getOrInsert(this.#turns, object, () => new ReleaseTurn(performance.now()))
+        else if (why?.kind === 'task') this.#turns.getOrInsertComputed(object, () => new ReleaseTurn(performance.now()))
       }
       this.#wakeAll()
     })

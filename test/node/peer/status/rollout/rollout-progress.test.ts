@@ -69,7 +69,7 @@ describe('the progress of a roll-out', () => {
         return { objects: { Av1: { version, highest: version, phase: 'idle', target: 0, failed: [], ...staying } } }
       })
       const statements = { mayHave: () => false, abort: () => undefined }
-      const annexOf = () => ({ publishesWaits: true, waits: { Av1: { kind: 'minReady', until: until! / 1000 } } })
+      const annexOf = () => ({ waits: { Av1: { kind: 'minReady', until: until! / 1000 } } })
       const peer = {
         now,
         log,

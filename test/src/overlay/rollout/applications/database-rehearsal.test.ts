@@ -34,7 +34,7 @@ class Fleet extends PeerNetwork {
       }
     }
     const annex = { startId: START_ID, obeys: Object.keys(DIRECTIVE_KINDS), takesAcceptances: true }
-    for (const name of ['a', 'b']) this.add(name, undefined, { annex, rehearses: true, isLean: false })
+    for (const name of ['a', 'b']) this.add(name, { annex, rehearses: true, isLean: false })
     this.join('a', 'b')
     this.settle()
   }

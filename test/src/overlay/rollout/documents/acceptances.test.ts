@@ -17,7 +17,7 @@ class Fleet extends PeerNetwork {
   }
 
   addUpdated(name: string): void {
-    this.add(name, undefined, { isLean: false, annex: { takesAcceptances: true } })
+    this.add(name, { isLean: false, annex: { takesAcceptances: true } })
     this.join(name, 'old')
   }
 
@@ -59,7 +59,7 @@ describe('L24: how acceptances spread', () => {
     const fleet = new Fleet()
     const genuine = Buffer.from(fleet.world.makeAcceptance(fleet.target, ['A:lost:x'])).toString()
     const acceptances = { held: [], offered: [genuine.replace('lost:x', 'lost:y'), genuine] }
-    fleet.add('liar', undefined, { annex: { acceptances } })
+    fleet.add('liar', { annex: { acceptances } })
     fleet.join('liar', 'old')
     fleet.run(60_000)
     assert.deepEqual([fleet.peer('a').queries.acceptances.map(({ text }) => text), fleet.blamed], [[genuine], []])

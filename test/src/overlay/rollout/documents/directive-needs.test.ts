@@ -38,7 +38,7 @@ class Fleet extends PeerNetwork {
 
   addHost(name: string): void {
     const others = this.ids
-    this.add(name, undefined, {
+    this.add(name, {
       isLean: false,
       annex: { startId: START_ID, obeys: Object.keys(DIRECTIVE_KINDS) }
     })

@@ -17,7 +17,7 @@ class Fleet extends PeerNetwork {
   }
 
   addUpdated(name: string): void {
-    this.add(name, undefined, UPDATED)
+    this.add(name, UPDATED)
     this.join(name, 'old')
   }
 
@@ -79,7 +79,7 @@ describe('T18: how directives spread', () => {
     const forged = Buffer.from(fleet.world.makeDirective({ ...REMOVAL, object: 'Other' }))
       .toString()
       .replace('Other', OBJECT)
-    fleet.add('liar', undefined, { annex: { obeys: [], directives: { held: ['00000000'], offered: [forged] } } })
+    fleet.add('liar', { annex: { obeys: [], directives: { held: ['00000000'], offered: [forged] } } })
     fleet.join('liar', 'old')
     fleet.run(10_000)
     fleet.addUpdated('late')

@@ -11,7 +11,7 @@ const CLOCK_WAIT_MS = 60_000
 /** A peer that runs version 1 of a service file. */
 class ReleasePeer extends LonePeer {
   constructor() {
-    super({ annex: { dropsOldCode: true } })
+    super()
     this.installed()
     this.isRelease = true
   }

@@ -11,8 +11,7 @@ describe('a member that joins after others have gone (SPEC P6)', () => {
   it('P6: it takes part in permits and can leave, although the record of a former member was revoked', () => {
     const network = new PeerNetwork()
     network.world.isPrivate = true
-    const add = (name: string): LonePeer =>
-      network.add(name, undefined, { group: 'g', ticket: network.world.admit(name) })
+    const add = (name: string): LonePeer => network.add(name, { group: 'g', ticket: network.world.admit(name) })
     const former = add('peer-a')
     const staying = add('peer-b')
     const signRoster = (number: number, ...members: string[]): void => {

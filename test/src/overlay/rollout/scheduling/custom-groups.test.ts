@@ -39,7 +39,7 @@ class Group {
       }
     }
     for (const name of NAMES) {
-      const driver = network.add(name, '1.3.0', { group: 'g', labels: { rack: name }, isLean })
+      const driver = network.add(name, { group: 'g', labels: { rack: name }, isLean })
       driver.answerNext = () =>
         this.#after(this.durationsMs[driver.commands[0]!.command] ?? 0, () =>
           driver.answer(driver.commands[0]!.command, { ok: true, reason: '', ...(this.overlaps && { overlaps: true }) })
