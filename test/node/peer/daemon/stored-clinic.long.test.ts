@@ -47,7 +47,7 @@ for (const name of releasesSince('0.12.0-a3e1ee82'))
     })
 
     it('U30: undo reverts the migration, and keeps the later rows of an old table', async () => {
-      assert.equal((await clinic.run('undo', 'Chart', '--sign', 'me')).target, firstChart)
+      assert.equal((await clinic.run('undo', 'Chart', '--append', '--sign', 'me')).target, firstChart)
       await clinic.untilEdition('Chart', 'first', 'a')
       assert.equal(await clinic.ask('a', 'Chart', 'visits'), 'first\nsecond')
       assert.equal(await clinic.ask('a', 'Chart', 'recipes'), undefined)
