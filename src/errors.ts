@@ -432,7 +432,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Deploy a commit that works on the current data.'
   },
   NoKeptData: {
-    meaning: '`upstart undo --restore-data` has found no host that can return to the data from before the release.',
+    meaning: '`upstart undo --restore-data` or `upstart recover` has found no earlier state that it can use.',
     retry: 'yes, if a host with such data was offline',
     fix: 'Deploy a correction, or restore a backup.'
   },

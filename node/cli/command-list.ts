@@ -14,6 +14,7 @@ import { callCommand } from './monitoring/call.ts'
 import { explainCommand, historyCommand, statusCommand, waitCommand } from './monitoring/status.ts'
 import { adoptCommand } from './on-host/adopt.ts'
 import * as local from './on-host/local-commands.ts'
+import { recoverCommand } from './recovery/recover-command.ts'
 import { fetchCommand, injectCommand } from './rollout/inject.ts'
 import { holdCommand, pauseCommand, resumeCommand, unholdCommand } from './rollout/pauses.ts'
 import { maintainCommand, restartCommand } from './rollout/turn-commands.ts'
@@ -54,6 +55,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     fleet.deployCommand,
     fleet.secretsCommand,
     undoCommand,
+    recoverCommand,
     injectCommand,
     upgrade.approveCommand,
     upgrade.finishCommand,

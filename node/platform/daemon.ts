@@ -15,6 +15,7 @@ import { Applications } from './applications/daemon/applications.ts'
 import { spareCodeOf } from './applications/spare-code.ts'
 import { publishPatches } from './hosts/daemon/patch-reports.ts'
 import { watchTurns } from './hosts/daemon/turn-watch.ts'
+import { Recoveries } from './recovery/daemon/recoveries.ts'
 import { RehearsalService } from './rehearsal/daemon/rehearsal-service.ts'
 import { StateGuard } from './rescue/state-guard.ts'
 import { Servers } from './servers/daemon/servers.ts'
@@ -57,12 +58,14 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
   const stopTasks: (() => void)[] = []
   let rehearsals: RehearsalService
   let adoptions: AdoptionRequests
+  let recoveries: Recoveries
   return {
     supervision: {
       extension: applications.extension,
       stateGuard,
       spareCode,
       openServer: (init) => servers.open(init),
+      beginRecovery: (attempt, order) => recoveries.begin(attempt, order),
       // The comparisons need the supervisor, so they exist only once all layers do.
       comparisons: {
         prepare: (upgrade) => rehearsals.comparisons.prepare(upgrade),
@@ -71,6 +74,9 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       }
     },
     applications,
+    get recoveries() {
+      return recoveries
+    },
     returning,
     get rescueMs() {
       return stateGuard.stopMs
@@ -83,6 +89,7 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       rehearsals = new RehearsalService({ ...composed, writersOf, calls: calls(), previous: site.previous }, () =>
         annex.publishChanges()
       )
+      recoveries = new Recoveries({ ...composed, writersOf, previous: site.previous! })
       upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
       annex.addFields(() => rehearsals.space.poll())
       annex.addFields(() => rehearsals.poll())
@@ -101,6 +108,6 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       for (const stop of stopTasks) stop()
     },
     finishCommands: (boundMs) => applications.finishCommands(boundMs),
-    close: (objectsClosed) => Promise.all([rehearsals.close(), applications.close(objectsClosed)])
+    close: (objectsClosed) => Promise.all([rehearsals.close(), recoveries.close(), applications.close(objectsClosed)])
   }
 }

@@ -97,6 +97,8 @@ export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>
 export const describeDirective = ({ what, object }: { what: string; object?: unknown }): string => {
   if (what === 'restore') return `the return to the kept data${object === undefined ? '' : ` of ${object}`}`
   if (what === 'remove-from') return `the removal of ${object ?? 'a service'} from one host`
+  if (what === 'recover') return `the recovery of earlier data of ${object ?? 'a service'} on one host`
+  if (what === 'download') return `the download of an earlier state of ${object ?? 'a service'}`
   if (what === 'migrate-again') return 'a further run of "migrateOnce"'
   if (what === 'stop-migration') return 'the end of a run of "migrateOnce"'
   return what === 'remove' ? `the removal of ${object}` : `the directive "${what}"`

@@ -1,6 +1,8 @@
 /** The fields of the directives with which an operator gets data back from a host's earlier state (SPEC L57). */
 import { z } from 'zod'
 import { countSchema, nameSchema, peerIdSchema, versionSchema } from '../names.ts'
+import type { ClassUpgrade } from '../upgrade/manifest.ts'
+import { decodeVersion } from '../upgrade/version-facts.ts'
 
 export const MAX_ITEMS = 32
 
@@ -27,10 +29,16 @@ export const selectionSchema = z.strictObject({
 
 export type Selection = z.infer<typeof selectionSchema>
 
-/** It names one process of the peer, so that neither a restart nor a restored backup carries it out again. */
-export const recoveryOrderSchema = selectionSchema.extend({
+const orderFields = {
   object: nameSchema,
   peer: peerIdSchema,
+  /** The host ignores an order that arrives after this time, in Unix seconds. No peer needs it from then on. */
+  until: countSchema
+}
+
+/** It names one process of the peer, so that neither a restart nor a restored backup carries it out again. */
+export const recoveryOrderSchema = selectionSchema.extend({
+  ...orderFields,
   incarnation: countSchema,
   /** The version that the peer runs. */
   version: versionSchema
@@ -39,11 +47,24 @@ export const recoveryOrderSchema = selectionSchema.extend({
 export type RecoveryOrder = z.infer<typeof recoveryOrderSchema>
 
 export const downloadOrderSchema = z.strictObject({
-  object: nameSchema,
-  peer: peerIdSchema,
+  ...orderFields,
   state: stateNameSchema,
   /** The temporary identity of the command that may read the state. */
   client: peerIdSchema
 })
 
 export type DownloadOrder = z.infer<typeof downloadOrderSchema>
+
+/** Says why no data can be put back into one host of a version, and what works instead. */
+export function explainUnrecoverable(upgrade: ClassUpgrade): { problem: string; fix: string } | undefined {
+  if (decodeVersion(upgrade).server !== undefined)
+    return {
+      problem: `${upgrade.to} is a server, whose data only the server itself may change`,
+      fix: "restore a backup on a spare host, and copy the data with the server's own tools"
+    }
+  if (!Object.hasOwn(upgrade.interface.methods, 'replicaVote')) return undefined
+  return {
+    problem: `${upgrade.to} is replicated, so a change on one member would bypass its group`,
+    fix: 'download the earlier entries with --out DIRECTORY, and write them back through the methods of the class'
+  }
+}

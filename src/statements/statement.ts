@@ -13,6 +13,7 @@ import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, p
 import { startIdSchema } from '../schedule/markers.ts'
 import type { UnknownFields } from '../unknown-fields.ts'
 import { type RestoreOrder, restoreOrderSchema } from '../upgrade/application/restore.ts'
+import { type DownloadOrder, downloadOrderSchema, type RecoveryOrder, recoveryOrderSchema } from './recovery-order.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
 
@@ -176,6 +177,10 @@ export const DIRECTIVE_KINDS = {
   'remove-from': { role: 'operator', fields: hostRemovalSchema },
   /** Tells some peers to take a rollback on a kept copy of their data. The keys that sign the rollback sign it too (SPEC L31). */
   restore: { role: 'targets', fields: restoreOrderSchema },
+  /** Tells one peer to put data of an earlier state back into the present one (SPEC L57). */
+  recover: { role: 'targets', fields: recoveryOrderSchema },
+  /** Lets one client read an earlier state of one peer (SPEC L57). */
+  download: { role: 'targets', fields: downloadOrderSchema },
   /** Orders a further run of a release's `migrateOnce` (SPEC L44). */
   'migrate-again': { role: 'operator', fields: runOrderSchema },
   /** Ends a run of `migrateOnce` (SPEC L44). */
@@ -196,6 +201,12 @@ export const hostRemovalOf = (body: DirectiveBody): HostRemoval | undefined =>
 /** Returns the order of a verified directive, or undefined if the directive is of another kind. */
 export const restoreOrderOf = (body: DirectiveBody): RestoreOrder | undefined =>
   body.what === 'restore' ? (body as DirectiveBody & RestoreOrder) : undefined
+
+export const recoveryOrderOf = (body: DirectiveBody): RecoveryOrder | undefined =>
+  body.what === 'recover' ? (body as DirectiveBody & RecoveryOrder) : undefined
+
+export const downloadOrderOf = (body: DirectiveBody): DownloadOrder | undefined =>
+  body.what === 'download' ? (body as DirectiveBody & DownloadOrder) : undefined
 
 export const runOrderOf = (body: DirectiveBody): RunOrder | undefined =>
   body.what === 'migrate-again' ? (body as DirectiveBody & RunOrder) : undefined

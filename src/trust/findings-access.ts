@@ -6,7 +6,7 @@ import { sha256 } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { checkRequired } from '../unknown-fields.ts'
 import type { Signer } from './keys.ts'
-import { checkThreshold, parseRoot } from './root.ts'
+import { checkThreshold, countSignatures, parseRoot, type RoleName } from './root.ts'
 import { parseStatement, signStatement } from './signed-metadata.ts'
 
 /** The ids of the peer that is asked and of the client that asks. The connection has authenticated both. */
@@ -29,14 +29,24 @@ export function signFindingsAccess(
 
 /**
  * @param root the fleet's newest root
- * @throws Refusal unless its operator keys have signed the proof for this connection
+ * @throws Refusal unless the keys of one of the roles have signed the proof for this connection
  */
-export function checkFindingsAccess(root: Uint8Array, access: FindingsAccess, proof: Uint8Array): void {
+export function checkFindingsAccess(
+  root: Uint8Array,
+  access: FindingsAccess,
+  proof: Uint8Array,
+  roles: readonly RoleName[] = ['operator']
+): void {
   const { content, metadata, unknown } = parseStatement(proof)
   checkRequired('the request for the findings', unknown)
   if (content.what !== 'approve' || content.target !== targetOf(access))
     throw new Refusal('WrongSignature', 'the request for the findings was signed for another connection', {
       fix: 'run this command again'
     })
-  checkThreshold(parseRoot(root), 'operator', metadata, 'the request for the findings')
+  const parsed = parseRoot(root)
+  const isMet = (role: RoleName): boolean => {
+    const { present, threshold } = countSignatures(parsed, role, metadata)
+    return present >= threshold
+  }
+  checkThreshold(parsed, roles.find(isMet) ?? roles[0]!, metadata, 'the request for the findings')
 }

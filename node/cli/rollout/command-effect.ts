@@ -7,11 +7,13 @@
 import type { z } from 'zod'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
+import type { DownloadOrder, RecoveryOrder } from '../../../src/statements/recovery-order.ts'
 import type { HostRemoval, RunOrder, RunStop, statementBodySchema } from '../../../src/statements/statement.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isRunHalted } from '../../peer/status/applications/migration-runs.ts'
+import { peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
 import { findNewestOf, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
 import { isAcceptable, isGone, nameIn, nameOf } from '../../peer/status/report/peer-status.ts'
 import { listHalting } from '../../peer/status/report/rehearsal-status.ts'
@@ -23,6 +25,7 @@ import type { Answer } from '../command-output.ts'
 type Removal = { what: 'remove'; role: 'operator'; object: string }
 type RemovalFromHost = { what: 'remove-from'; role: 'operator' } & HostRemoval
 type Restore = { what: 'restore'; role: 'targets' } & RestoreOrder
+type Recover = { role: 'targets' } & (({ what: 'recover' } & RecoveryOrder) | ({ what: 'download' } & DownloadOrder))
 type RunCommand = { role: 'operator' } & (
   | ({ what: 'migrate-again' } & RunOrder)
   | ({ what: 'stop-migration' } & RunStop)
@@ -35,6 +38,7 @@ export type Content =
   | Removal
   | RemovalFromHost
   | Restore
+  | Recover
   | RunCommand extends infer Body
   ? Body extends unknown
     ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
@@ -72,7 +76,10 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
     case 'restore':
     case 'migrate-again':
     case 'stop-migration':
+    case 'download':
       return ACTS
+    case 'recover':
+      return recoveryEffect(command, status)
     case 'remove-from':
       return hostRemovalEffect(command, status)
     case 'remove':
@@ -239,6 +246,23 @@ function resumeEffect({ lifts }: Command<'resume'>, { pauses }: Status): Command
 function removalEffect({ object }: Command<'remove'>, { directives = [] }: Status): CommandEffect {
   const isDone = directives.some((one) => one.object === object && !one.isLapsed)
   return isDone ? { already: `${object} has already been removed` } : ACTS
+}
+
+function recoveryEffect(
+  { object, peer, incarnation, version, until }: Command<'recover'>,
+  status: Status
+): CommandEffect {
+  const host = status.peers.find((one) => one.peer === peer)
+  const name = nameIn(status, peer)
+  const remedy = advise(
+    'retry',
+    'create a new order with',
+    upstart`recover ${object} --host ${peerArgument(status, peer)}`
+  )
+  if (host === undefined || host.missed) return { none: `${name} cannot be reached`, remedy }
+  if (host.incarnation !== incarnation) return { none: `${name} has restarted since the order was made`, remedy }
+  if (host.objects[object]?.version !== version) return { none: `${name} no longer runs version ${version}`, remedy }
+  return Date.parse(status.at) < 1000 * until ? ACTS : { none: 'the order has expired', remedy }
 }
 
 function hostRemovalEffect({ object, peer }: Command<'remove-from'>, status: Status): CommandEffect {

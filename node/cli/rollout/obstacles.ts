@@ -184,6 +184,8 @@ export async function findObstacles(
     case 'remove':
     case 'remove-from':
     case 'restore':
+    case 'recover':
+    case 'download':
     case 'stop-migration':
       return []
     case 'migrate-again': {

@@ -190,6 +190,14 @@ export class OperatorEndpoints {
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
         return platform.listFindings()
       },
+      earlierStates: async ({ proof, object, selection }, { peer: client }) => {
+        checkFindingsAccess(core.roots.trust.root.bytes, { peer: core.id, client }, proof, ['operator', 'targets'])
+        if (selection === undefined) return await platform.recoveries.describe(object)
+        const survey = await platform.recoveries.survey(object, client, selection)
+        if (survey !== undefined) options.log.info({ client, object }, 'an operator has compared an earlier state')
+        return survey
+      },
+      download: (order, client) => platform.recoveries.download(order, client.peer),
       keptData: (object, version) => platform.applications.describeKeptData(object, version),
       testNotification: (token) => {
         // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.

@@ -1,10 +1,12 @@
 /** What the listeners and the operators' endpoints ask the platform. */
 
+import type { Selection } from '../../../src/statements/recovery-order.ts'
 import type { Headers } from '../../base/http/message.ts'
 import type { Answer } from '../../base/http/tunnel.ts'
 import type { Service } from '../gateway/passthrough.ts'
 import type { StrayFiles, StrayRules } from '../process-protocol/stray-files.ts'
 import type { KeptData } from '../status/applications/kept-copies.ts'
+import type { DownloadPart, HostStates, Survey } from '../status/applications/recovery-report.ts'
 import type { PreviousState } from './objects/state-retention.ts'
 
 /** Takes the application's response, and returns the function that responds instead. Returns undefined if that response stands. */
@@ -26,6 +28,14 @@ export interface ApplicationRequests {
   /** @throws Refusal if the search has no result */
   findStrayFiles(object: string, rules: StrayRules): Promise<StrayFiles>
   describeKeptData(object: string, version: number): Promise<KeptData | null>
+}
+
+/** The requests of `upstart recover`. The last two resolve with undefined if the client has to ask again. */
+export interface RecoveryRequests {
+  describe(object: string): Promise<HostStates>
+  survey(object: string, client: string, selection: Selection): Promise<Survey | undefined>
+  /** @param hash that of the directive which allows the download */
+  download(hash: string, client: string): Promise<DownloadPart | undefined>
 }
 
 export interface ReturningService extends Service {

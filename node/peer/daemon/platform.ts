@@ -14,7 +14,7 @@ import type { LocalListeners } from './calls/local-listeners.ts'
 import type { Monitors } from './monitors.ts'
 import type { ObjectSupervisor, ObjectSupervisorInit } from './objects/object-supervisor.ts'
 import type { ObjectSite } from './objects/process-plans.ts'
-import type { ApplicationRequests, ReturningService } from './platform-requests.ts'
+import type { ApplicationRequests, RecoveryRequests, ReturningService } from './platform-requests.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
@@ -44,9 +44,10 @@ export interface DirectCalls {
 export interface Platform {
   readonly supervision: Pick<
     ObjectSupervisorInit,
-    'extension' | 'stateGuard' | 'openServer' | 'spareCode' | 'comparisons'
+    'extension' | 'stateGuard' | 'openServer' | 'spareCode' | 'comparisons' | 'beginRecovery'
   >
   readonly applications: ApplicationRequests
+  readonly recoveries: RecoveryRequests
   /** The services that are taking their data back, by object. */
   readonly returning: ReadonlyMap<string, ReturningService>
   /** The time that a shutdown still needs to put deleted files back. */

@@ -12,6 +12,7 @@ import { hashSchema, nameSchema, versionSchema } from '../../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../../src/overlay/rollout/scheduling/upgrade-locks.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { type Selection, selectionSchema } from '../../../src/statements/recovery-order.ts'
 import { MAX_STATEMENT_BYTES } from '../../../src/statements/statement.ts'
 import { MAX_ROOT_BYTES } from '../../../src/trust/root.ts'
 import { MAX_SIGNATURES } from '../../../src/trust/signed-metadata.ts'
@@ -67,6 +68,10 @@ export interface ControlHandlers {
   findings(proof: Uint8Array, client: ControlClient): unknown[]
   /** Describes the state that this peer keeps from before the versions after `version`, and what was written since. */
   keptData?(object: string, version: number): Promise<unknown>
+  /** Lists the earlier states of an object or, with a selection, compares one. Resolves with undefined while that is in progress. */
+  earlierStates?(request: Extract<ControlRequest, { op: 'earlier-states' }>, client: ControlClient): Promise<unknown>
+  /** Returns the next part of the state that a directive lets this client read, or undefined while it is being prepared. */
+  download?(order: string, client: ControlClient): Promise<unknown>
   /** Finds the files of a running application that a release with these rules would drop. */
   strayFiles?(object: string, rules: StrayRules): Promise<StrayFiles>
   /** Resolves when the roll-outs or the peers have changed since this client's last status, or else after `ms`. */
@@ -126,6 +131,8 @@ const SLOW_SHARES: Partial<Record<ControlRequest['op'], number>> = {
   'until-changed': 0.5,
   'kept-data': 0.75,
   'stray-files': 0.75,
+  'earlier-states': 0.75,
+  download: 0.75,
   'test-notification': 0.75
 }
 /** A client retries a request for this long while the peer is busy, and pauses for about `BUSY_PAUSE_MS` between attempts. */
@@ -151,6 +158,13 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('kept-data'), object: nameSchema, version: versionSchema }),
+  z.strictObject({
+    op: z.literal('earlier-states'),
+    proof: bytesSchema(MAX_STATEMENT_BYTES),
+    object: nameSchema,
+    selection: selectionSchema.optional()
+  }),
+  z.strictObject({ op: z.literal('download'), order: hashSchema }),
   z.strictObject({ op: z.literal('stray-files'), object: nameSchema, rules: strayRulesSchema }),
   z.strictObject({ op: z.literal('until-changed'), ms: z.int().min(0).max(MAX_WAIT_MS) }),
   z.strictObject({ op: z.literal('force-restart'), order: bytesSchema(MAX_STATEMENT_BYTES) }),
@@ -324,7 +338,7 @@ export const decodeControlRequest = (payload: Uint8Array): ControlRequest =>
   validated(requestSchema, decode(payload, MAX_REQUEST_ITEMS), 'request', OTHER_RELEASE)
 
 /** These requests carry a signature or a token of their own. The roots are public, and clients need them to verify everything else. */
-const WITHOUT_TICKET = /^(inject-\w+|findings|force-restart|lock|roots)$/
+const WITHOUT_TICKET = /^(inject-\w+|findings|earlier-states|download|force-restart|lock|roots)$/
 
 async function answerIfAdmitted(
   request: ControlRequest,
@@ -357,6 +371,10 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'findings', findings: handlers.findings(request.proof, client) }
     case 'kept-data':
       return { answer: 'kept-data', kept: (await handlers.keptData?.(request.object, request.version)) ?? null }
+    case 'earlier-states':
+      return { answer: 'kept-data', kept: (await handlers.earlierStates?.(request, client)) ?? null }
+    case 'download':
+      return { answer: 'kept-data', kept: (await handlers.download?.(request.order, client)) ?? null }
     case 'stray-files':
       return {
         answer: 'stray-files',
@@ -453,6 +471,15 @@ export class Control extends RequestWire<Reply> {
 
   async keptData(object: string, version: number): Promise<unknown> {
     return expected(await this.#request({ op: 'kept-data', object, version }), 'kept-data').kept
+  }
+
+  async earlierStates(proof: Uint8Array, object: string, selection?: Selection): Promise<unknown> {
+    const request = { op: 'earlier-states', proof, object, ...(selection && { selection }) } as const
+    return expected(await this.#request(request), 'kept-data').kept
+  }
+
+  async download(order: string): Promise<unknown> {
+    return expected(await this.#request({ op: 'download', order }), 'kept-data').kept
   }
 
   async strayFiles(object: string, rules: StrayRules): Promise<StrayFiles> {

@@ -14,6 +14,7 @@
 import type { ErrorParts, RefusalName } from '../../errors.ts'
 import type { UnmeasuredFacts } from '../../schedule/custom-condition.ts'
 import type { Reason } from '../../schedule/verdict.ts'
+import type { Selection } from '../../statements/recovery-order.ts'
 import type { Directive, Statement } from '../../statements/statement.ts'
 import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
@@ -114,6 +115,14 @@ interface OfAttempt {
 interface OfUpgrade extends OfAttempt {
   /** For a server without a migration, the earlier attempt whose state directory is reused instead of being copied (SPEC X3). */
   inPlace?: number
+  /** The version is the one that runs, and `transform` puts data of an earlier state into the copy (SPEC L57). */
+  recovery?: OrderedRecovery
+}
+
+export interface OrderedRecovery {
+  /** The hash of the directive. */
+  readonly hash: string
+  readonly selection: Selection
 }
 
 /**

@@ -80,6 +80,14 @@ export interface CrashingWorkers {
   recoveryMs?: number
 }
 
+/** How a recovery has ended (L57). The reason may quote users' data, so it is never published. */
+export interface RecoveryResult {
+  /** The hash of the directive. */
+  order: string
+  outcome: 'done' | 'failed'
+  reason?: string
+}
+
 /** The durable state of one object on one node. */
 export interface ObjectState {
   object: string
@@ -117,6 +125,8 @@ export interface ObjectState {
   rehearsal?: StoredResult
   /** The last comparison of the real data that had anything to compare (L55). */
   comparison?: StoredResult
+  /** The last recovery. */
+  recovery?: RecoveryResult
   /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */

@@ -1,6 +1,7 @@
 /** The objects that one peer hosts. They upgrade one at a time, and share the peer's outage with its turns (SPEC L, P, X21). */
 
 import { listOf, type SmallMap } from '../../small-map.ts'
+import { recoveryOrderOf } from '../../statements/statement.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { changedFields } from '../protocol/annex.ts'
@@ -86,6 +87,7 @@ export class HostedObjects {
     const { census, statements, self, outage, releases } = this.#host
     const soakedAt = releases.tickBeforeObjects(now)
     if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
+    if (this.#host.directives?.inForce.some(({ body }) => recoveryOrderOf(body)?.peer === self)) this.openTurns()
     let next = now
     let reads = census.reads
     for (let time = 0; time < MAX_ADVANCES; time++) {

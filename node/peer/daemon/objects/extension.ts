@@ -5,7 +5,7 @@
  *
  *     start       (beforeStop, for a restart) → completePlan → afterStart → onServing
  *     renumber    onServing
- *     copy        onServing → onWaiting → beforeCopy
+ *     copy        onServing → onWaiting → beforeCopy → afterCopy
  *     warm        beforeWarm → beforeCopy → completePlan, planTransform → mayOverlap → isStateInUse → windDown
  *     drain       beforeStop → explainStop → afterDrain
  *     transform   stopWriters → checkOldState → beforeTransform → afterTransform
@@ -176,10 +176,14 @@ export interface AttemptExtension {
    * this must end early if `old` exits, and if `interrupted` is aborted.
    */
   beforeCopy?(old: Running | undefined, future: readonly number[], interrupted: AbortSignal): Promise<void>
+  /** Called once the copy that was made for waiting has caught up. The directory of the attempt may still be emptied. */
+  afterCopy?(): Promise<void>
   /** Called during the downtime, before the transform function runs. Resolves with what a trial of that function has shown. */
   beforeTransform?(from: OldState): Promise<MigrateTrial | undefined>
   /** The new state is complete, and nothing has started on it. */
   afterTransform?(from: OldState, outcome: TransformProcess['outcome']): Promise<void>
+  /** The attempt has been abandoned. Resolves when the extension's own processes have exited, and never rejects. */
+  end?(): Promise<void>
 }
 
 /** The directory of code that the attempts of a large object pass on to each other (SPEC Y43). */

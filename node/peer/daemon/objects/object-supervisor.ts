@@ -10,7 +10,13 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { partsOf } from '../../../../src/errors.ts'
 import type { ForcedStop } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { type Event, type HookCommand, type HostCommand, isHook } from '../../../../src/overlay/protocol/events.ts'
+import {
+  type Event,
+  type HookCommand,
+  type HostCommand,
+  isHook,
+  type OrderedRecovery
+} from '../../../../src/overlay/protocol/events.ts'
 import { routeOf } from '../../../../src/overlay/protocol/route-window.ts'
 import { removedError, takenOffError } from '../../../../src/overlay/routing/directory.ts'
 import { exactDuration } from '../../../../src/schedule/duration.ts'
@@ -35,6 +41,7 @@ import { AttemptDirectories } from './attempt-directories.ts'
 import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
 import type {
+  AttemptExtension,
   AttemptId,
   DataComparisons,
   DeletedFiles,
@@ -70,6 +77,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
   stateGuard?: DeletedFiles
   /** @default the core does not ask for comparisons */
   comparisons?: DataComparisons
+  /** Takes the place of the extension's `beginAttempt`. @default the core orders no recovery */
+  beginRecovery?(attempt: AttemptId, order: OrderedRecovery): AttemptExtension
   /** Returns the same server whenever it is called for one object. @default no version may be a server */
   openServer?(init: ServerInit): Promise<Server>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -434,24 +443,25 @@ export class ObjectSupervisor {
   /** Returns the attempt that a command refers to, creating it on first use. */
   #attempt(
     hosted: Hosted,
-    { attempt, version, inPlace }: CommandOf<'copy' | 'warm' | 'transform' | 'prove' | 'overlap'>
+    { attempt, version, inPlace, recovery }: CommandOf<'copy' | 'warm' | 'transform' | 'prove' | 'overlap'>
   ): Attempt {
     if (hosted.abandoned.has(attempt)) throw new Error('the attempt was abandoned')
     if (hosted.next?.number === attempt) return hosted.next
     hosted.next = this.#isServer(hosted.name, version)
       ? hosted.server!.beginAttempt(attempt, version, inPlace ?? this.#beginAttempt(hosted, attempt, version))
-      : this.#beginAttempt(hosted, attempt, version)
+      : this.#beginAttempt(hosted, attempt, version, recovery)
     return hosted.next
   }
 
-  #beginAttempt(hosted: Hosted, attempt: number, version: number): UpgradeAttempt {
+  #beginAttempt(hosted: Hosted, attempt: number, version: number, recovery?: OrderedRecovery): UpgradeAttempt {
     const { name: object } = hosted
     const { reserveBytes = HOST_DEFAULTS.reserveBytes, outward, progress, post } = this.#init
     if (hosted.losses.version !== version) hosted.losses = { version, count: 0 }
     progress?.(object, 0)
     const isRestart = hosted.service.running?.version === version
     const planTransform = (from: OldState) => this.#plans.planTransform({ object, attempt, version }, from)
-    const extension = this.#extension?.beginAttempt({ object, attempt, version, isRestart, planTransform })
+    const begun = { object, attempt, version, isRestart, planTransform }
+    const extension = recovery ? this.#init.beginRecovery!(begun, recovery) : this.#extension?.beginAttempt(begun)
     return new UpgradeAttempt({
       number: attempt,
       extension,
@@ -500,14 +510,15 @@ export class ObjectSupervisor {
     const attempt = this.#attempt(hosted, command)
     const upgrade: AttemptId = { object: hosted.name, attempt: attempt.number, version }
     const extension = this.#extension
-    await extension?.beforeWarm(upgrade, hosted.service.running)
+    const isUpgrade = command.recovery === undefined
+    if (isUpgrade) await extension?.beforeWarm(upgrade, hosted.service.running)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
-    let [leftMs] = await Promise.all([catchUp(), this.#init.comparisons?.prepare(upgrade)])
+    let [leftMs] = await Promise.all([catchUp(), isUpgrade && this.#init.comparisons?.prepare(upgrade)])
     if (command.adopted === true && !hosted.abandoned.has(attempt.number)) {
       await this.#directories.reuseTriedCode(hosted.name, attempt.number)
       await attempt.process?.unpack?.()
     }
-    const overlaps = await extension?.mayOverlap(upgrade, hosted.service.running)
+    const overlaps = isUpgrade && (await extension?.mayOverlap(upgrade, hosted.service.running))
     // If the state is in use, the core goes back to waiting when this command is done.
     const isInUse = await extension?.isStateInUse(hosted.name)
     const willStop = !overlaps && !isInUse && !hosted.abandoned.has(attempt.number)

@@ -135,6 +135,7 @@ export class UpgradeAttempt {
       await this.#driver.discardProcess()
       if (!this.hasTransform) await this.#init.extension?.beforeCopy?.(old, future, this.#interrupted.signal)
       if (old !== undefined) await this.#copyState(old, future)
+      await this.#init.extension?.afterCopy?.()
       // Reset the progress, because the object now waits for its upgrade and `status` shows the reason instead.
       this.#init.progress(0)
       if (this.#state.name === 'following') this.#keepUp(this.#state.copy)
@@ -352,7 +353,7 @@ export class UpgradeAttempt {
   /** Abandons the attempt, and resolves when all of its processes have exited. */
   async end(): Promise<void> {
     this.interrupt()
-    await Promise.allSettled([this.#driver.end(), this.#copying])
+    await Promise.allSettled([this.#driver.end(), this.#init.extension?.end?.(), this.#copying])
     this.#init.progress(0)
   }
 

@@ -1,4 +1,5 @@
 /** Compares the earlier states of one object with its present state (SPEC L57). The daemon reads none of them itself. */
+
 import { randomUUID } from 'node:crypto'
 import { addAbortListener } from 'node:events'
 import { extname, join } from 'node:path'
@@ -12,7 +13,8 @@ import { removeTree } from '../../../base/files/removed-trees.ts'
 import { type EarlierState, listEarlierStates } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { Host, InspectingProcess } from '../../../peer/process-protocol/host.ts'
 import { transformPlan } from '../../../peer/processes/chain-plan.ts'
-import type { Survey } from '../../../peer/status/applications/recovery-report.ts'
+import type { DownloadPart, Survey } from '../../../peer/status/applications/recovery-report.ts'
+import type { ClassCode } from '../../export/replicated-values.ts'
 import type { RehearsingPeer } from '../../rehearsal/daemon/hosted-rehearsal.ts'
 import { neededBytes } from '../../rehearsal/daemon/needed-space.ts'
 import { LONGEST_PAUSE_MS, SHORT_PAUSE_MS, takeSnapshot } from '../../rehearsal/daemon/snapshot.ts'
@@ -100,8 +102,8 @@ export class SurveySession implements AsyncDisposable {
     this.#snapshot ??= this.#takeSnapshot(reader)
     const states = { earlier: earlier.path, since: since?.path, present: this.#present, snapshot: await this.#snapshot }
     const space = { work: this.#work, reserveBytes: neededBytes(0) }
-    const { lacks, skipped } = await reader.run('survey', { ...states, ...space, selection, scratchTables })
-    return { lacks, skipped, handWritten: earlier.handWritten }
+    const { lacks, skipped, unmatched } = await reader.run('survey', { ...states, ...space, selection, scratchTables })
+    return { lacks, skipped, unmatched, handWritten: earlier.handWritten }
   }
 
   /** Puts what the last survey has found into the snapshot, which shows what the constraints forbid. */
@@ -121,10 +123,24 @@ export class SurveySession implements AsyncDisposable {
     return await (await this.#reader).run('putBack', directory, this.#current.version)
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  /** Returns the next part of a state's download. */
+  async readPart(name: string, code: ClassCode): Promise<DownloadPart> {
+    const { path: state, version } = findState(this.states, name)
+    return await (await this.#reader).run('readPart', { state, version, code, work: this.#work })
+  }
+
+  /** Never rejects. The next start of the peer deletes what is left. */
+  async end(): Promise<void> {
     await this.#endReader()
     this.#held.dispose()
-    await removeTree(this.#work)
+    await removeTree(this.#work).catch((error: unknown) => {
+      const fields = { object: this.#object, reason: errorMessage(error) }
+      this.#peer.logs.objects.warn(fields, 'the files of a recovery could not be deleted')
+    })
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.end()
   }
 
   async #endReader(): Promise<void> {

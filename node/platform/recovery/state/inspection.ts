@@ -2,16 +2,18 @@
  * Reads and writes the states of a recovery, in a sandboxed process, because hosted code has written them (SPEC L57). A process
  * makes one survey, and remembers where something is lacking. Putting that back reads only those places again.
  */
+
 import { join } from 'node:path'
 import { unlessCode } from '../../../../src/error-codes.ts'
 import type { Selection } from '../../../../src/statements/recovery-order.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
-import type { Lack } from '../../../peer/status/applications/recovery-report.ts'
+import type { DownloadPart, Lack } from '../../../peer/status/applications/recovery-report.ts'
 import { readMigration } from '../../applications/sandbox/application-record.ts'
 import { describeGaps } from '../../rehearsal/coverage.ts'
 import type { Gap } from '../../rehearsal/report.ts'
 import { isDatabase, objectFiles } from '../../rehearsal/state/inventory.ts'
 import { RealChanges } from '../../rehearsal/state/real-changes.ts'
+import { type DownloadPlan, readParts } from './download.ts'
 import { LackingEntries } from './lacking-entries.ts'
 import { LackingFiles, listDataFiles, stagedIn } from './lacking-files.ts'
 import { LackingRows } from './lacking-rows.ts'
@@ -71,6 +73,10 @@ export class Recovery {
     return this.#lacks.all
   }
 
+  get unmatched(): string[] {
+    return [...this.#lacks.unmatched].map(({ item }) => item)
+  }
+
   stage(directory: string): Promise<void> {
     return this.#files.stage(directory)
   }
@@ -86,13 +92,18 @@ export class Recovery {
 }
 
 let recovery: Recovery | undefined
+let parts: ReturnType<typeof readParts> | undefined
 
 const INSPECTIONS = {
   listDatabases: (state: string): string[] => listDatabases(state),
-  survey(plan: SurveyPlan): { lacks: Lack[]; skipped: string[]; isComplete: boolean } {
+  survey(plan: SurveyPlan): { lacks: Lack[]; skipped: string[]; unmatched: string[]; isComplete: boolean } {
     recovery = new Recovery(plan)
-    const { lacks, gaps } = recovery
-    return { lacks, skipped: describeGaps(gaps), isComplete: !gaps.some(isFailure) }
+    const { lacks, gaps, unmatched } = recovery
+    return { lacks, unmatched, skipped: describeGaps(gaps), isComplete: !gaps.some(isFailure) }
+  },
+  readPart(plan: DownloadPlan): DownloadPart {
+    parts ??= readParts(plan)
+    return parts.next().value
   },
   stage: (directory: string): Promise<void> => recovery!.stage(directory),
   putBack: (directory: string, version: number, present?: string): Promise<Lack[]> =>

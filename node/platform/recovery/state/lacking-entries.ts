@@ -7,7 +7,7 @@ import { StoredState } from '../../../library/forms/link-state.ts'
 import type { Gap } from '../../rehearsal/report.ts'
 import { prefixOf } from '../../rehearsal/responses/fields.ts'
 import { visitChangedEntries } from '../../rehearsal/state/compared-entries.ts'
-import { type Inventory, openCopy } from '../../rehearsal/state/inventory.ts'
+import { type Inventory, openCopy, ownEntries } from '../../rehearsal/state/inventory.ts'
 import { Tally } from '../../rehearsal/state/tally.ts'
 import { type Lacks, namesOf } from './lacks.ts'
 import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
@@ -37,6 +37,7 @@ export class LackingEntries {
   }
 
   survey(present: Inventory): Gap[] {
+    this.#matchKeys()
     const sizes = this.#earlier.collections.filter(({ unit }) => unit === 'entry')
     if (sizes.length === 0) return []
     using stores = new DisposableStack()
@@ -66,6 +67,14 @@ export class LackingEntries {
     }
     store.commit()
     store.close()
+  }
+
+  #matchKeys(): void {
+    using database = openCopy(this.#earlier.locate(join(this.#earlier.directory, STATE_FILE)))
+    for (const { key } of database.prepare(`SELECT key FROM entry WHERE ${ownEntries('entry')}`).iterate()) {
+      if (this.#lacks.unmatched.size === 0) return
+      this.#lacks.know(placeOf(String(key)).names)
+    }
   }
 
   #open(stores: DisposableStack, directory: string): Read {

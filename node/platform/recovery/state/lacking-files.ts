@@ -92,6 +92,7 @@ export class LackingFiles {
     const own = [...files.keys()].filter((file) => !isCompanion(file))
     for (const file of own) {
       const place = placeOf(file)
+      this.#lacks.know(place.names)
       try {
         const result = this.#merge(file, root, noting(this.#lacks, place))
         if (result === undefined) continue

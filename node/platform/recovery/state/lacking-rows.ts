@@ -37,6 +37,7 @@ export class LackingRows {
   survey(present: Inventory): Gap[] {
     const gaps: Gap[] = []
     for (const [file, tables] of this.#earlier.databases) {
+      for (const { name, columns } of tables) this.#lacks.know([name], columns)
       const pairs = tables.map((table, at) => this.#pair(table, present, at))
       const locate = (name: string): string => present.locate(join(objectFiles(present.directory), name))
       for (const [successor, some] of Map.groupBy(

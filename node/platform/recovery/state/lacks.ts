@@ -17,16 +17,32 @@ export const namesOf = (path: string): string[] => [
   path
 ]
 
+interface Pattern {
+  item: string
+  whole: RegExp
+  field: RegExp
+}
+
+function matches(pattern: Pattern, name: string, field?: string): boolean {
+  if (pattern.whole.test(name)) return true
+  return field !== undefined && pattern.item.includes(' ') && pattern.field.test(`${name} ${field}`)
+}
+
 export class Lacks {
   readonly selection: Omit<Selection, 'state'>
-  readonly #wholes: readonly RegExp[]
-  readonly #fields: readonly RegExp[]
+  /** The selected items that the earlier state is not yet known to have. Those that remain are probably mistyped. */
+  readonly unmatched: Set<Pattern>
+  readonly #patterns: readonly Pattern[]
   readonly #byItem = new Map<string, Lack>()
 
   constructor(selection: Omit<Selection, 'state'>) {
     this.selection = selection
-    this.#wholes = selection.only.map((one) => toPattern(one, false))
-    this.#fields = selection.only.filter((one) => one.includes(' ')).map((one) => toPattern(one, true))
+    this.#patterns = selection.only.map((item) => ({
+      item,
+      whole: toPattern(item, false),
+      field: toPattern(item, true)
+    }))
+    this.unmatched = new Set(this.#patterns)
   }
 
   get all(): Lack[] {
@@ -35,9 +51,16 @@ export class Lacks {
 
   /** @param names all names under which the subject can be selected */
   selects(names: readonly string[], field?: string): boolean {
-    if (this.#wholes.length === 0) return true
-    if (names.some((name) => this.#wholes.some((one) => one.test(name)))) return true
-    return field !== undefined && names.some((name) => this.#fields.some((one) => one.test(`${name} ${field}`)))
+    return this.#patterns.length === 0 || this.#patterns.some((one) => names.some((name) => matches(one, name, field)))
+  }
+
+  /** Notes that the earlier state has a subject. @param fields its fields, unless it may have any */
+  know(names: readonly string[], fields?: readonly string[]): void {
+    const isMeant = (pattern: Pattern, name: string): boolean =>
+      fields?.some((field) => matches(pattern, name, field)) ??
+      (matches(pattern, name) || pattern.item.startsWith(`${name} `))
+    for (const pattern of this.unmatched)
+      if (names.some((name) => isMeant(pattern, name))) this.unmatched.delete(pattern)
   }
 
   /** Whether a selected difference of this kind is put back. */

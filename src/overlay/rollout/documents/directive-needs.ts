@@ -4,8 +4,10 @@
  */
 import {
   type Directive,
+  downloadOrderOf,
   type HostRemoval,
   hostRemovalOf,
+  recoveryOrderOf,
   restoreOrderOf,
   runOrderOf,
   stoppedRunOf
@@ -26,7 +28,7 @@ import type { Run, RunLedger } from '../applications/run-ledger.ts'
 export type DirectiveNeed = 'active' | 'dormant' | 'settled' | 'unmatched'
 
 export interface NeedFacts {
-  readonly context: Pick<PeerContext, 'log' | 'statements' | 'removed'>
+  readonly context: Pick<PeerContext, 'log' | 'statements' | 'removed' | 'unixTime'>
   readonly view: Pick<View, 'get'>
   readonly ledger: RunLedger | undefined
   /** The runs whose commands some peer says it is running. */
@@ -51,6 +53,8 @@ export function judgeDirectives(directives: readonly Directive[], facts: NeedFac
       )
       return judgeRestore(restore, hosts, facts)
     }
+    const { until } = recoveryOrderOf(body) ?? downloadOrderOf(body) ?? {}
+    if (until !== undefined) return facts.context.unixTime() < 1000 * until ? 'active' : 'settled'
     const removal = hostRemovalOf(body)
     if (removal !== undefined) return judgeHostRemoval(removal, facts)
     const stopped = stoppedRunOf(body)

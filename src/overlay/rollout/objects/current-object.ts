@@ -264,6 +264,11 @@ export class CurrentObject {
     this.#deaths = new RestartBackoff()
   }
 
+  /** Records that another process of the same version is about to serve. Its crashes so far still count. */
+  onReplaced(hostedPast: readonly number[]): void {
+    this.#hostedPast = hostedPast
+  }
+
   onServing(now: number): void {
     this.#state = SERVING
     this.#hasFailedCheck = false

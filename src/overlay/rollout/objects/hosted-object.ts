@@ -2,11 +2,13 @@
 
 import type { CallCounts } from '../../../schedule/traffic-comparison.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
+import type { RecoveryOrder } from '../../../statements/recovery-order.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../../wait-kinds.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, EventOf, HookCommand, HostCommand } from '../../protocol/events.ts'
+import type { RecoveryResult } from '../../protocol/lifecycle.ts'
 import { attemptOf, BEGUN, commit, emptyObject, enter, type ObjectState, resume } from '../../protocol/lifecycle.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import type { ObjectRecord } from '../../protocol/version-vector.ts'
@@ -16,6 +18,7 @@ import type { ObjectHost } from '../rollout-components.ts'
 import { Decision, type DecisionOwner } from '../scheduling/decision.ts'
 import { storedKill, withKill } from '../servers/server-kill.ts'
 import { ServerMember } from '../servers/server-member.ts'
+import { Recovery, type RecoveryOwner } from '../switching/recovery.ts'
 import { Upgrade, type UpgradeOwner } from '../switching/upgrade.ts'
 import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
 import type { AdoptedObject } from './adoptions.ts'
@@ -33,7 +36,7 @@ const NEVER = Number.POSITIVE_INFINITY
  * After a commit or a rollback, the object leaves the last phase, `activating` or `returning`, only when the current version
  * serves, so that the member keeps its permit until then.
  */
-export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner {
+export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner, RecoveryOwner {
   state: ObjectState
   readonly host: ObjectHost
   readonly decision: Decision
@@ -45,6 +48,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   traffic: ObjectTraffic | undefined
   /** This is undefined while the object is idle and has no target. */
   upgrade: Upgrade | undefined
+  /** This is undefined unless a recovery is being prepared or carried out. No upgrade begins meanwhile. */
+  recovery: Recovery | undefined
   unreadySince: number | undefined
   /** This is a `Reason` if it comes from a schedule, and a plain sentence otherwise. */
   #reason: string | Reason | undefined
@@ -103,7 +108,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     return this.traffic?.callsDuringAlarm
   }
   get busy(): boolean {
-    return this.state.phase.name === 'warming' || BEGUN.has(this.state.phase.name)
+    return this.state.phase.name === 'warming' || BEGUN.has(this.state.phase.name) || this.isRecovering
+  }
+
+  get isRecovering(): boolean {
+    return this.recovery?.isSwitching === true
   }
   /** The claim for which the next upgrade needs the permit. */
   get wish(): Claim | undefined {
@@ -140,6 +149,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
 
   /** Takes every step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
+    if (this.isRecovering) return this.traffic?.tick(now) ?? NEVER
     // A server that crashes late restarts at once, so this is its only moment to take a repair without a permit (X5).
     const hasServerCrashed = this.service === 'failing' && this.server?.isUnit === false
     if (hasServerCrashed && this.server?.awaitsReplacement) this.#considerUpgrade(now)
@@ -149,7 +159,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     if (this.#isStranded(now)) this.#endSwitch()
     let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? NEVER)
     if (!this.current.isChanging && this.futureSos.precedesUpgrade) this.futureSos.advance(now)
-    if (!this.busy) next = Math.min(next, this.#considerUpgrade(now))
+    if (!this.busy && this.recovery === undefined) next = Math.min(next, this.#considerUpgrade(now))
     next = Math.min(next, this.upgrade?.advance(now) ?? NEVER)
     if (!this.current.isChanging) next = Math.min(next, this.futureSos.advance(now))
     this.current.considerRetirement()
@@ -181,7 +191,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     const { phase, current } = this.state
     if (this.current.wasReplaced(event.attempt)) return
     // The host may report that a process has exited before it reports that the process was serving.
-    const activating = phase.name === 'activating' && current?.attempt === event.attempt
+    const isCommitted = phase.name === 'activating' || this.recovery?.isCommitted === true
+    const activating = isCommitted && current?.attempt === event.attempt
     const hasProcess = this.service === 'serving' || this.service === 'starting'
     if (hasProcess || activating) this.#onFailed(event, now)
   }
@@ -190,6 +201,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     const isCommanded = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
     const isPlanned = isCommanded && this.server?.readiness?.spareExit(now) !== false
     this.current.onFailed(event, now, isPlanned)
+    this.recovery?.onDied()
     this.server?.onStopped(isPlanned ? undefined : event.reason)
     if (!isPlanned) this.host.outage.onFault(this, event.reason)
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
@@ -206,6 +218,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
     this.host.outage.onDone(this, event, now)
     this.current.onDone(event, now)
+    if (this.recovery?.onDone(event, now) === true) return
     switch (event.command) {
       case 'start':
         return this.#onStarted(event, now)
@@ -358,6 +371,24 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     this.persistState(enter(this.state, { name: 'idle' }))
   }
 
+  // ---- recoveries (SPEC L57)
+
+  /** @param hash that of the directive */
+  createRecovery(hash: string, order: RecoveryOrder): Recovery {
+    return new Recovery(this, hash, order)
+  }
+
+  commitRecovery(attempt: number, recovery: RecoveryResult): void {
+    this.persistState({ ...this.state, current: { ...this.state.current!, attempt }, recovery })
+    this.traffic?.onRestart()
+  }
+
+  onRecovered(served: Done, now: number): void {
+    if (this.service === 'stopped' && served.ok) this.#serving(now)
+    else if (this.service === 'stopped') this.#onFailed(served, now)
+    this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
+  }
+
   // ---- planned stops
 
   /**
@@ -412,6 +443,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   end(): void {
     this.host.adopted.onFailed(this.state, 'the service has been removed')
     this.upgrade?.end()
+    this.recovery?.abandon()
     this.current.stop()
     this.host.rehearsals?.review(this.state)
   }

@@ -29,6 +29,7 @@ export interface OutageObject {
   readonly server: OutageServer | undefined
   readonly service: 'none' | 'starting' | 'serving' | 'stopped' | 'failing'
   readonly busy: boolean
+  readonly isRecovering?: boolean
   /** Whether it serves and, if it is a server, is ready. */
   readonly isUp: boolean
   /** Since when it has not been up, or undefined if it is up. */

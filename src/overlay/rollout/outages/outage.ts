@@ -302,7 +302,8 @@ export class Outage {
     if (this.#running !== undefined) return NEVER
     if (record.stage === 'handing over') return this.#handOver(memory, now)
     if (record.stage === 'reversing') return this.#reverse(objects.find(isDrained), memory, now)
-    if (!isOnHost(record.work) && !objects.some(isSwitching)) this.#moveTo('reversing')
+    const isAtWork = objects.some((one) => isSwitching(one) || one.isRecovering === true)
+    if (!isOnHost(record.work) && !isAtWork) this.#moveTo('reversing')
     return NEVER
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
+import { recoveryOrderOf } from '../../../statements/statement.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
@@ -28,6 +29,7 @@ const LAPSE_MS = 300_000
 const NOTICE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
 const REMOVED = 'the service has been removed'
+const RECOVERY = 'a recovery of its data'
 const UNORDERED = { purpose: 'restart', lapsesAt: NEVER } as const
 
 interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
@@ -42,6 +44,8 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   readonly object?: string
   readonly order?: OrderMark
   readonly incarnation?: number
+  /** It is present if the object restarts on recovered data (SPEC L57). */
+  readonly recovery?: NonNullable<HostedObject['recovery']>
   lapsesAt: number
   passesOffline?: true
   /** When the other members have had the time to learn that this request waits. It is set only with `passesOffline`. */
@@ -130,6 +134,7 @@ export class TurnRequests {
         this.#add({ id, purpose, note: body.note, object, order, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
       else outage.report(order, 'failed', 'the order had expired when it arrived; check the clock of this host')
     }
+    this.#collectRecoveries(now)
     // Two commands that continue the same procedure may both have given the order.
     const isDone = ({ order }: TurnRequest): boolean =>
       outage.stored.results.some(
@@ -144,6 +149,20 @@ export class TurnRequests {
     this.#reviewDeletedFiles()
     for (const object of this.#objects.values()) this.#reviewHang(object, now)
     this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
+  }
+
+  #collectRecoveries(now: number): void {
+    const { directives, self, incarnation } = this.#host
+    for (const { hash: id, body } of directives?.inForce ?? []) {
+      const order = recoveryOrderOf(body)
+      if (order?.peer !== self || order.incarnation !== incarnation || this.#seen.has(id)) continue
+      this.#seen.add(id)
+      const { object } = order
+      const recovery = this.#objects.get(object)?.createRecovery(id, order)
+      const lapsesAt = now + shortened(LAPSE_MS)
+      if (recovery !== undefined) this.#add({ id, purpose: 'restart', note: RECOVERY, object, recovery, lapsesAt })
+    }
+    this.#requests = this.#requests.filter(({ recovery }) => recovery?.isOver !== true)
   }
 
   #isRemoved(object: string): boolean {
@@ -173,6 +192,7 @@ export class TurnRequests {
     const { departure, incarnation } = this.#host
     if (this.#host.deletedFiles?.findObstacle(object) !== undefined) return
     const request = this.#requests.find((one) => one.object === object)
+    if (request?.recovery !== undefined) return
     // A drain may be why the server is not ready, and a server whose `beforeStop` has not agreed stops only on an operator's order.
     const mayRepair = hosted.state.handedOver === undefined && needsRepair(hosted, now)
     const isDue = hang !== undefined && hosted.isServing && !departure.isRequested && (!hang.isRefused || mayRepair)
@@ -185,12 +205,16 @@ export class TurnRequests {
   }
 
   #review(request: TurnRequest, now: number): void {
-    const { order, onlyIfDown, isForced } = request
+    const { order, recovery, onlyIfDown, isForced } = request
     const { outage } = this.#host
-    if (order === undefined) return
+    if (order === undefined && recovery === undefined) return
     const [object] = this.#objectsOf(request)
     if (object === undefined) return this.#refuse(request, 'failed', 'this peer does not run it')
-    if (order.isReload && object.server?.recipe === undefined)
+    const refusal = recovery?.findRefusal()
+    if (refusal !== undefined) return this.#refuse(request, 'failed', refusal)
+    // The time for the turn begins when the copy is complete.
+    if (recovery?.isCopying === true) request.lapsesAt = now + shortened(LAPSE_MS)
+    if (order?.isReload && object.server?.recipe === undefined)
       return this.#refuse(request, 'failed', 'only a server can be reloaded')
     const isStuck = outage.affects(object) && (outage.stall ?? object.state.handedOver) !== undefined
     const mayForce = isStuck || (object.server === undefined && object.isUnstable)
@@ -245,6 +269,7 @@ export class TurnRequests {
     if (!isForced && !request.isRescue && object.server?.isLeftToStart === true)
       return `waits until ${request.object} has started`
     const obstacle = object.obstacle(0)
+    if (obstacle === undefined && request.recovery !== undefined) return request.recovery.prepare()
     if (obstacle !== undefined || order === undefined) return obstacle
     if (object.server?.recipe !== undefined && checked !== object.state.current!.version) {
       this.#active = { request, step: 'checking' }
@@ -273,7 +298,7 @@ export class TurnRequests {
   }
 
   #workOf(request: TurnRequest, now: number): Work {
-    const { id, purpose, object, order, isPeerOnly } = request
+    const { id, purpose, object, order, recovery, isPeerOnly } = request
     const { outage } = this.#host
     const objects = this.#objectsOf(request)
     // A stop of the peer does not affect a server that systemd runs, unless the peer holds a port for it.
@@ -309,7 +334,9 @@ export class TurnRequests {
       start: () => {
         this.#active = undefined
         const cause = request.isRescue ? 'rescue' : 'hang'
-        this.#unordered = object === undefined || order !== undefined ? undefined : { object, cause }
+        const isOrdered = order !== undefined || recovery !== undefined
+        this.#unordered = object === undefined || isOrdered ? undefined : { object, cause }
+        if (recovery !== undefined) return recovery.begin((at) => this.#findObstacleToStop(request, at))
         if (request.isRescue) this.#host.deletedFiles!.endRescue(object!, id)
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
         else if (order !== undefined) outage.replace(objects[0]!)
@@ -321,6 +348,12 @@ export class TurnRequests {
         else if (cause === 'overdue' && object !== undefined) this.#refuse(request, 'lapsed', reason)
       }
     }
+  }
+
+  /** Another member may have failed since the outage began. */
+  #findObstacleToStop(request: TurnRequest, now: number): string | undefined {
+    const admission = this.#host.outage.admit(this.#claimOf(request, now), now)
+    return typeof admission === 'string' ? undefined : admission.sentence
   }
 
   /** The members report how far a restart has come. Only a command on the host knows that of its own work. */
@@ -343,6 +376,8 @@ export class TurnRequests {
   #add(request: Omit<TurnRequest, 'since'>): void {
     const since =
       this.#requests.find(({ id }) => id === request.id)?.since ?? Math.floor(this.#host.context.unixTime() / 1000)
+    const displaced = this.#requests.find(({ object }) => object === request.object)
+    displaced?.recovery?.fail('a later order has taken its place')
     this.#requests = [{ ...request, since }, ...this.#requests.filter(({ object }) => object !== request.object)]
   }
 
@@ -351,6 +386,8 @@ export class TurnRequests {
     this.#requests = this.#requests.filter((one) => one.id !== id)
     const hang = object === undefined ? undefined : this.#objects.get(object)?.server?.readiness?.hang
     if (order !== undefined) this.#host.outage.report(order, outcome, reason)
+    else if (request.recovery !== undefined)
+      request.recovery.fail(outcome === 'lapsed' ? `it did not get its turn in time: ${reason}` : reason)
     else if (object === undefined) this.#refused = { id, outcome, reason, ...(leader && { object: leader }) }
     else if (isRescue) this.#host.deletedFiles!.endRescue(object, id, reason)
     else if (hang !== undefined) hang.isRefused = true

@@ -88,6 +88,11 @@ export class Decision {
     this.#postponement = undefined
   }
 
+  /** Why the object must not leave its directory, because other processes use the data there. */
+  get dataUse(): Reason | undefined {
+    return this.#dataUse
+  }
+
   onDataUse(reason: Reason | undefined): void {
     this.#dataUse = reason
   }

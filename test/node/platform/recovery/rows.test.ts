@@ -38,6 +38,14 @@ describe('the recovery of rows', () => {
     assert.deepEqual(texts(states), ['milk', null, 'jam'])
   })
 
+  it('tells a mistyped item from one of which nothing is lacking', () => {
+    using states = kept()
+    assert.deepEqual(states.survey(['notes', 'note* text', 'notes txt', 'nots', 'app.db']).unmatched, [
+      'notes txt',
+      'nots'
+    ])
+  })
+
   it('L57: overwrites only on request, and then spares what has changed since a later state', async () => {
     using states = kept().sql('UPDATE notes SET text = upper(text); DELETE FROM notes WHERE id = 1').keep()
     states.sql("UPDATE notes SET text = 'edited' WHERE id = 2; DELETE FROM notes WHERE id = 3")
