@@ -3,6 +3,7 @@
  * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it. It names
  * the file, address, version, class or peer concerned, and describes a system error in words instead of by its code.
  */
+import { errorMessage } from './error-codes.ts'
 import { formatRemedy, type Remedy } from './remedy.ts'
 
 /** What an error means and what to do about it. docs/reference/signals.md is generated from these tables. */
@@ -561,7 +562,7 @@ export interface ErrorParts {
 
 /** Reads the fields by their names, because a built upgrade has its own copy of the Refusal class. */
 export function partsOf(error: unknown): ErrorParts {
-  const { message = String(error), problem = message, fix } = Object(error) as Partial<Refusal>
+  const { problem = errorMessage(error), fix } = Object(error) as Partial<Refusal>
   return { problem, fix }
 }
 
@@ -625,9 +626,9 @@ const MAX_NAME_LENGTH = 64
 
 /** Converts any thrown value to plain data. The stack trace and the cause are not included. */
 export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_INFINITY): ErrorFields {
-  const error = thrown instanceof Error ? thrown : new Error(String(thrown))
+  const error = thrown instanceof Error ? thrown : new Error()
   const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
-  const { name, message } = truncateStrings(error, maxMessageLength)
+  const { name, message } = truncateStrings({ name: error.name, message: errorMessage(thrown) }, maxMessageLength)
   return { family, name, message, ...validHints(error) }
 }
 

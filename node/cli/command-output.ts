@@ -7,6 +7,7 @@
  * field `executed`. A refusal whose fix contains commands also has the field `remedy`.
  */
 
+import { errorMessage } from '../../src/error-codes.ts'
 import { CallError, type Executed, Refusal, type UsageKind, UsageRefusal } from '../../src/errors.ts'
 import type { Remedy } from '../../src/remedy.ts'
 import { CONTROLLING, escaped } from '../base/os/control-characters.ts'
@@ -160,8 +161,8 @@ export function failureOf(thrown: unknown): Failure {
       message: error.code === 'CheckFailed' ? error.message : oneLine(error.message),
       ...(error.remedy === undefined ? {} : { remedy: error.remedy })
     }
-  const { name, message, code } = error as NodeJS.ErrnoException
-  return { name: code ?? name ?? 'Error', message: oneLine(message ?? String(error)) }
+  const { name, code } = error as NodeJS.ErrnoException
+  return { name: code ?? name ?? 'Error', message: oneLine(errorMessage(error)) }
 }
 
 /** Returns 2 for a usage error, and 1 for any other failure. A full, read-only or failing disk is never a usage error. */

@@ -5,6 +5,7 @@
  */
 
 import type { AnnexDocument } from '../../src/canonical-json.ts'
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import { type Annex, type SignedAnnex, signedAnnex } from '../../src/overlay/protocol/annex.ts'
@@ -380,7 +381,7 @@ export class SigningWorld {
         const value = code(context)
         return { type: 'schedule-answer', question, value, readsLoad, callsPerSecond }
       } catch (error) {
-        return { type: 'schedule-answer', question, failure: (error as Error | undefined)?.message ?? String(error) }
+        return { type: 'schedule-answer', question, failure: errorMessage(error) }
       }
     }
     const context = contextOf(this.packed.presentFacts({ ...facts, callsPerSecond }), () => {

@@ -1,5 +1,7 @@
 /** Adds the key of the offending entry to an error from a transform function (SPEC H8). */
 
+import { errorMessage } from '../error-codes.ts'
+
 /** The maximum length of the key in the message. A peer's record has only 300 characters for the whole reason. */
 const MAX_KEY_TEXT = 80
 
@@ -11,8 +13,8 @@ const MAX_KEY_TEXT = 80
 export function namingEntry(thrown: unknown, key: string, what: string): Error {
   if (thrown instanceof Error && 'entry' in thrown) return thrown
   const isOwn = thrown instanceof Error && Object.isExtensible(thrown)
-  const error = isOwn ? thrown : new Error(String(thrown), { cause: thrown })
+  const error = isOwn ? thrown : new Error('', { cause: thrown })
   const shown = JSON.stringify(key.length > MAX_KEY_TEXT ? `${key.slice(0, MAX_KEY_TEXT)}…` : key)
-  const message = { value: `${what} ${shown}: ${error.message}`, configurable: true, writable: true }
+  const message = { value: `${what} ${shown}: ${errorMessage(thrown)}`, configurable: true, writable: true }
   return Object.defineProperties(error, { message, entry: { value: key } })
 }

@@ -3,7 +3,9 @@
  * converted view of the adjacent version's state. Each of its mutators runs entirely inside a mutator of the current object, so
  * all versions share one lock, one transaction and one state.
  */
+
 import { isDeepStrictEqual } from 'node:util'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { exact, exactContext } from '../../../src/versions/exact-context.ts'
@@ -200,7 +202,7 @@ class Simulation {
         this.context.log('a form could not convert an entry written by another version', {
           key,
           version,
-          error: String(error)
+          error: errorMessage(error)
         })
     })
     return this.#view

@@ -8,6 +8,7 @@
  *   converts those values when it reads the entry.
  * 3. A deletion leaves no value in any slot.
  */
+import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { checkedConversion, published } from '../conversions/author-functions.ts'
@@ -115,7 +116,9 @@ function buildEarlierSlots(value: Value, stamp: Ballot, form: Form): Slots {
   try {
     return buildSlots(value, stamp, form)
   } catch (error) {
-    return { [formKey(form)]: { stamp, value, older: formKey(form.older!.form), failure: String(error).slice(0, 300) } }
+    return {
+      [formKey(form)]: { stamp, value, older: formKey(form.older!.form), failure: errorMessage(error).slice(0, 300) }
+    }
   }
 }
 

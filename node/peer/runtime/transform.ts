@@ -6,6 +6,7 @@
 
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { START_EARLY } from '../../../src/http-method.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
@@ -324,7 +325,7 @@ export class Transform {
     try {
       return await this.#complete(ahead)
     } catch (error) {
-      const reason = (error as Error).message
+      const reason = errorMessage(error)
       this.#outward.log('the incremental migration failed, so the whole state is migrated during the downtime', {
         reason
       })

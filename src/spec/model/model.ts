@@ -3,6 +3,7 @@
  * new type. Each mutator changes both states. The pair determines a call's result and whether the call is refused.
  */
 
+import { errorMessage } from '../../error-codes.ts'
 import { Refusal } from '../../errors.ts'
 import type { Value } from '../../versions/author-api.ts'
 import { answerKeyOf, argumentText, keyOf } from './deep-equality.ts'
@@ -76,7 +77,8 @@ export function modelled<Answer>(
   try {
     return run(...given)
   } catch (error) {
-    throw detectMutation(what, error, given, run) ?? modelError(what, `throws ${String(error)}`, given, fix)
+    const thrown = error instanceof Error ? String(error) : errorMessage(error)
+    throw detectMutation(what, error, given, run) ?? modelError(what, `throws ${thrown}`, given, fix)
   }
 }
 
@@ -160,7 +162,7 @@ export function perform(method: string, model: MethodModel<any>, state: unknown,
     }
     const fault = detectMutation(`the model of ${method}`, error, [state, ...args], again)
     if (fault !== undefined) throw fault
-    return { throws: error instanceof Error && error.name === 'Error' ? error.message : String(error) }
+    return { throws: error instanceof Error && error.name !== 'Error' ? String(error) : errorMessage(error) }
   }
 }
 

@@ -6,6 +6,7 @@
 import { once } from 'node:events'
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { errorMessage } from '../../../../src/error-codes.ts'
 import type { RefusalName } from '../../../../src/errors.ts'
 import type { Done } from '../../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
@@ -374,7 +375,7 @@ class ObjectDied extends Error {
   }
 }
 
-export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)))
+export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(errorMessage(error)))
 
 const LASTING_ERRORS: ReadonlySet<string> = new Set<RefusalName>(['Usage', 'StrayFiles', 'UnknownRevert'])
 

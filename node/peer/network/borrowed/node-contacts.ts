@@ -8,6 +8,7 @@
 import type { IdentifyResult, Peer } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { setAsNewest } from '../../../../src/caches.ts'
+import { errorMessage } from '../../../../src/error-codes.ts'
 import { repeat } from '../../../base/os/repeating.ts'
 import { isPrivate } from '../addresses.ts'
 import type { DiscoveryEvents } from '../discovery.ts'
@@ -147,7 +148,7 @@ export class NodeContacts {
   }
 
   #log(what: string, error: unknown): void {
-    this.#node.logger.forComponent('upstart')('%s: %s', what, String(error))
+    this.#node.logger.forComponent('upstart')('%s: %s', what, errorMessage(error))
   }
 }
 
