@@ -52,11 +52,13 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     assert.deepEqual([opened.filter((one) => one.startsWith('/upstart/')), await isTagged(a, stranger)], [[], false])
   })
 
-  it('N40: the peer closes the connections that it has opened, unless the owner uses them', async () => {
+  it('N40: the peer closes the connections that it has opened, unless the owner uses them or has asked for them', async () => {
     const a = await nodes.start('a')
     const dialled = await nodes.stranger()
     const chatting = await nodes.stranger()
     const tagged = await nodes.stranger()
+    const joined = await nodes.stranger()
+    const reused = await nodes.stranger()
     const unused = await nodes.stranger()
     const isConnected = (other: Libp2p): boolean => a.getConnections(other.peerId).length > 0
     await a.dial(dialled.getMultiaddrs())
@@ -65,12 +67,16 @@ describe('the libp2p service among the connections of its node (SPEC N40 to N43)
     a.addEventListener('peer:identify', ({ detail }) => {
       if (detail.peerId.equals(chatting.peerId)) echo ??= openChat(a, chatting)
     })
-    for (const one of [chatting, tagged]) await discover(a, one)
-    await until('they are probed', () => echo !== undefined && isConnected(tagged))
+    // The owner asks for one connection while the peer is still dialling it, and for another one afterwards.
+    await discover(a, joined)
+    await a.dial(joined.peerId)
+    for (const one of [chatting, tagged, reused]) await discover(a, one)
+    await until('they are probed', () => echo !== undefined && [tagged, reused].every(isConnected))
+    await a.dial(reused.peerId)
     const closed = new Promise((resolve) => unused.addEventListener('peer:disconnect', resolve))
     await discover(a, unused)
     await closed
-    assert.deepEqual([dialled, chatting, tagged].map(isConnected), [true, true, true])
+    assert.deepEqual([dialled, chatting, tagged, joined, reused].map(isConnected), [true, true, true, true, true])
     await (await echo!)()
   })
 

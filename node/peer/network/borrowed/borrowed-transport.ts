@@ -139,14 +139,7 @@ export class BorrowedTransport implements Transport {
   /** Dials through the node's connection manager, so that its gaters and limits apply. Without a signal, so does its time limit. */
   async openConnection(targets: Multiaddr[], signal: AbortSignal | undefined): Promise<Connection> {
     await this.#untilNodeRuns()
-    const { connectionManager } = this.#node
-    // The manager returns a connection that exists already, and joins a dial that the owner has begun.
-    const existing = new Set(connectionManager.getConnections())
-    const dialled = connectionManager.getDialQueue().map(({ peerId }) => String(peerId))
-    const connection = await connectionManager.openConnection(targets, { signal })
-    const isNew = connection.direction === 'outbound' && !existing.has(connection)
-    if (isNew && !dialled.includes(String(connection.remotePeer))) this.#own.add(connection)
-    return connection
+    return await this.#own.open(targets, signal)
   }
 
   async open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined> {
