@@ -57,7 +57,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   readonly #directory: string
   /** Defined from the node's start until the peer has closed. */
   #run: Run | undefined
-  /** Defined only while the peer runs. */
+  /** Defined from the peer's start until it has closed, because the provided functions of running calls may make calls. */
   #peer: StartedPeer | undefined
   /** Why the peer is not running, for a program that has missed the event `stopped`. */
   #absence = NOT_STARTED
@@ -117,10 +117,11 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
     const options = await run.options.catch(() => undefined)
     options?.borrowed.releaseDials()
     const [started] = await Promise.allSettled([run.starting])
-    this.#peer = undefined
     if (started.status === 'fulfilled')
       await started.value.close().catch((error: unknown) => options?.log.error({ error }, 'did not shut down cleanly'))
-    if (this.#run === run) this.#run = undefined
+    if (this.#run !== run) return
+    this.#run = undefined
+    this.#peer = undefined
   }
 
   stop(): void {}
@@ -197,7 +198,7 @@ export class UpstartService extends TypedEventEmitter<UpstartEvents> implements 
   }
 
   get #running(): StartedPeer {
-    if (this.#peer !== undefined) return this.#peer
+    if (this.#peer !== undefined && !this.#run!.ending.signal.aborted) return this.#peer
     const { problem, fix } = this.#absence
     throw new Refusal('Usage', problem, { fix })
   }

@@ -10,7 +10,7 @@ import { freePort } from './free-port.ts'
 const PROGRAM = fileURLToPath(new URL('../../node/bin/upstart-peer.js', import.meta.url))
 /** A peer needs one CPU second to start, so starting more peers at once would only delay all of them. */
 const STARTING_AT_ONCE = 4
-/** A daemon exits within 5 seconds of being asked to stop. */
+/** A daemon without running calls exits within 5 seconds of being asked to stop. */
 const END_MS = 6_000
 /**
  * The daemon sets V8 flags after its start, and V8 rejects cached code that was compiled with other flags. If daemons and tests shared a cache

@@ -296,7 +296,7 @@ export const configurationSchema = z.strictObject({
     }),
   drainMs: z.preprocess(readDuration, durationBetween(0, 600_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
-    about: 'how long running calls may continue when their service stops for an upgrade, such as 30s',
+    about: 'how long running calls may continue when their service stops for an upgrade or with the peer, such as 30s',
     otherwise: '10s'
   }),
   keepMs: z

@@ -67,7 +67,7 @@ export interface RunningPeer {
 export interface StartedPeer extends RunningPeer {
   /** Resolves when the peer has joined its fleet. Rejects with NotJoined after `--join-timeout`; the peer must then be closed. */
   readonly joined: Promise<void>
-  /** The extra time that `close` may need to finish requests and to stop servers, in milliseconds. */
+  /** The extra time that `close` may need to finish calls and to stop servers, in milliseconds. */
   readonly stopMs: number
   /** The time that `close` still needs to put deleted files back. It may find such files only after it has begun. */
   readonly rescueMs: number
@@ -167,7 +167,7 @@ class Daemon implements StartedPeer {
   }
 
   get stopMs(): number {
-    return this.#parts.listeners.drainMs + this.#parts.objects.stopMs
+    return this.#parts.options.drainMs + this.#parts.objects.stopMs
   }
 
   get rescueMs(): number {
@@ -299,7 +299,7 @@ class Daemon implements StartedPeer {
       joining.close()
       loop.close()
       stateMachine.withdraw(reason, duplicates)
-      await stopObjects()
+      await stopObjects(options.drainMs)
       await network.withdraw(CALL_PROTOCOLS)
       // On a borrowed node, the peer cannot look for the other process, so it would never learn that the conflict is over.
       if (options.borrowed !== undefined) this.#fail(new Refusal('Locked', reason, { fix: ONE_KEY_EACH }))
@@ -373,10 +373,13 @@ class Daemon implements StartedPeer {
     // Clients are served while background processes finish their jobs.
     await this.#parts.objects.prepareShutdown()
     this.#parts.objects.announceDrains()
+    const deadline = performance.now() + this.#parts.options.drainMs
     await listeners.drain()
     await this.#endpoints?.close()
+    // Calls from other peers have been admitted until now, so they get some time even if a request has used up the drain time.
+    const boundMs = Math.max(STOP_MS, Math.ceil(deadline - performance.now()))
     // Close these together, so that the listeners can still send responses while objects finish their running calls.
-    await Promise.all([listeners.close(STOP_MS), stopObjects(), conflict.close()])
+    await Promise.all([listeners.close(boundMs), stopObjects(boundMs), conflict.close()])
     this.#parts.router.close()
     await calls.close()
     loop.close()

@@ -44,7 +44,7 @@ import { findUnreversed } from './reports/server-report.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
-/** The time limit for stopping an object when the daemon shuts down. */
+/** The least time that a shutdown grants to running calls, and the time that it grants to running commands. */
 export const STOP_MS = 2_500
 
 type Below = Resources & RunningCore & Monitors
@@ -66,8 +66,11 @@ export interface ObjectsAndCalls {
   readonly locality: Locality
   /** Starts accepting calls from other peers and from clients. */
   serveCalls(): Promise<void>
-  /** Stops the processes of objects and of caller-side simulation objects. Calling it again returns the same promise. */
-  stopObjects(): Promise<unknown>
+  /**
+   * Stops the processes of objects, and then those of the caller-side simulation objects that their running calls may need. Calling
+   * it again returns the same promise.
+   */
+  stopObjects(boundMs: number): Promise<unknown>
 }
 
 export function createObjectsAndCalls(below: Below, attach: AttachPlatform): ObjectsAndCalls {
@@ -140,10 +143,10 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
     router,
     locality,
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
-    stopObjects: () => {
+    stopObjects: (boundMs) => {
       operatorCalls.close()
       attributed.close()
-      const stop = () => Promise.all([platform.close(objects.close(STOP_MS)), callerSideCalls.close()])
+      const stop = () => platform.close(objects.close(boundMs)).finally(() => callerSideCalls.close())
       stopped ??= platform.finishCommands(STOP_MS)?.then(stop) ?? stop()
       return stopped
     }

@@ -57,11 +57,6 @@ export class LocalListeners {
     return this.#pendingUpdates > 0
   }
 
-  /** How long `drain` may take, in milliseconds. */
-  get drainMs(): number {
-    return this.#activation === undefined || this.#gateway === undefined ? 0 : this.#init.options.drainMs
-  }
-
   /** @throws Refusal AddressInUse, Usage */
   async start(): Promise<void> {
     const { core, options } = this.#init
@@ -190,7 +185,8 @@ export class LocalListeners {
 
   /** If systemd queues new connections for the next start, this finishes the requests of the connected clients. */
   async drain(): Promise<void> {
-    if (this.drainMs > 0) await this.#gateway!.drain(this.drainMs)
+    const { drainMs } = this.#init.options
+    if (this.#activation !== undefined && drainMs > 0) await this.#gateway?.drain(drainMs)
   }
 
   /** Stops accepting requests, and waits up to `timeoutMs` for running requests to finish. */

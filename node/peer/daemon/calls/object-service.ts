@@ -326,8 +326,8 @@ export class ObjectService {
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
     this.refuseCalls(new CallError('Unavailable', 'this peer is stopping', { retryAfterMs: 1000 }))
-    // A server or an application that is already stopping for an upgrade gets its full stop timeout.
-    if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
+    // An object that is already stopping for an upgrade gets the rest of its drain time, and its full stop timeout.
+    if (this.#state.name === 'stopping') await this.#state.running.process.ended
     await this.stop(boundMs)
   }
 

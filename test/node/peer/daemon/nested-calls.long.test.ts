@@ -190,6 +190,33 @@ describe('V19: nested calls during a drain (real peers)', function () {
     await closed
   })
 
+  it("a call returns through an adapter on the caller's peer while that peer shuts down", async () => {
+    await begin()
+    const admitted = follow(a, [gate('go'), to(b), gate('back'), to(a, 'followStateless')])
+    await reached('go')
+    await upgrade()
+    await upgraded(b)
+    open('go')
+    await reached('back')
+    const closed = b.close()
+    await draining(b)
+    open('back')
+    assert.deepEqual(await admitted, [1, 2, 1])
+    await closed
+  })
+
+  it('a shutdown does not cut a call for which an upgrade is already waiting', async () => {
+    await begin()
+    const admitted = follow(a, [gate('go')])
+    await reached('go')
+    await upgrade()
+    const closed = a.close()
+    await draining(a)
+    open('go')
+    assert.deepEqual(await admitted, [1])
+    await closed
+  })
+
   it('a backup does not wait for a call, and the call returns afterwards', async () => {
     await begin()
     const admitted = follow(a, [to(b), gate('go'), to(a)])
