@@ -60,16 +60,15 @@ export async function startNode(name: string) {
   }
 
   async function serveAll(): Promise<void> {
-    const served = fleet.versionVectors()[node.peerId.toString()]?.['Chat']
-    if (served === undefined || served.version === 0) return
+    const { lowest = 0, highest = 0 } = fleet.versionVectors()[node.peerId.toString()]?.['Chat'] ?? {}
     for (const { version, aborted } of fleet.status().log) {
-      const isServed = served.lowest <= version && version <= served.highest
+      const isServed = lowest <= version && version <= highest
       // An undone version would still run as an adapter, with its bugs.
       await (isServed && !aborted ? serve(version) : node.unhandle(`/chat/${version}.0.0`))
     }
   }
 
-  fleet.addEventListener('version:installed', serveAll)
+  fleet.addEventListener('version:served', serveAll)
   await serveAll()
   return node
 }

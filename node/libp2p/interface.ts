@@ -59,6 +59,11 @@ export interface UpstartEvents {
   /** A service on this peer has begun to serve another version. A restart does not emit this. */
   'version:installed': CustomEvent<{ service: string; version: number }>
   /**
+   * The versions that a service on this peer serves have changed, as when one is added, retired or undone. `versions` lists them in
+   * ascending order, without the aborted ones. It is empty once the service has been removed.
+   */
+  'version:served': CustomEvent<{ service: string; versions: number[] }>
+  /**
    * The roll-out of a service's newest version cannot continue until an operator acts, as after a failed canary or a pause. It is
    * emitted when `upstart wait` would give up, which takes at least 15 s, but not because a peer is offline.
    */

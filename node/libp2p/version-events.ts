@@ -1,12 +1,14 @@
 /** Turns the changes of a peer's state into the events about versions. What was true when the peer started is no event. */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { TypedEventTarget } from '@libp2p/interface'
 import { repeat } from '../base/os/repeating.ts'
 import type { StartedPeer } from '../peer/daemon/daemon.ts'
 import { findNewestOf } from '../peer/status/remedies/version-remedies.ts'
 import type { Forecast, Status } from '../peer/status/report/status.ts'
+import { isAborted } from '../peer/status/report/status-report.ts'
 import { readOutcome, Settling } from '../peer/status/rollout/outcome.ts'
-import type { UpstartEvents } from './interface.ts'
+import type { ServedVersions, UpstartEvents } from './interface.ts'
 
 type WatchedPeer = Pick<StartedPeer, 'core' | 'status' | 'watch'>
 
@@ -24,6 +26,7 @@ export class VersionEvents {
   readonly #target: TypedEventTarget<UpstartEvents>
   readonly #entries: Set<string>
   readonly #installed: Map<string, number>
+  #served: Map<string, number[]>
   #rollouts = new Map<string, Rollout>()
 
   constructor(peer: WatchedPeer, target: TypedEventTarget<UpstartEvents>) {
@@ -32,12 +35,14 @@ export class VersionEvents {
     this.#target = target
     this.#entries = new Set([...log.entries()].map(({ hash }) => hash))
     this.#installed = new Map([...objects].map(([service, { state }]) => [service, state.current?.version ?? 0]))
+    this.#served = listServed(peer.core)
   }
 
   start(ending: AbortSignal): void {
     this.#peer.watch(() => {
       this.#emitNew()
       this.#emitInstalled()
+      this.#emitServed()
     })
     ending.addEventListener(
       'abort',
@@ -65,6 +70,16 @@ export class VersionEvents {
     }
   }
 
+  #emitServed(): void {
+    const before = this.#served
+    this.#served = listServed(this.#peer.core)
+    for (const service of new Set([...before.keys(), ...this.#served.keys()])) {
+      const versions = this.#served.get(service) ?? []
+      if (isDeepStrictEqual(versions, before.get(service) ?? [])) continue
+      this.#target.safeDispatchEvent('version:served', { detail: { service, versions: [...versions] } })
+    }
+  }
+
   /** A halt that still holds is reported once after a restart too, because it needs an operator. */
   emitHalted(): void {
     // Only the status knows the halts, and it is too expensive to compute for nobody.
@@ -83,6 +98,16 @@ export class VersionEvents {
       this.#target.safeDispatchEvent('version:halted', { detail: { service, version: newest.version, reason } })
     }
   }
+}
+
+function listServed(core: WatchedPeer['core']): Map<string, number[]> {
+  const isUsable = (version: number): boolean => {
+    const entry = core.log.at(version)
+    return entry !== undefined && !isAborted(core, entry)
+  }
+  const listRange = ({ lowest, highest }: ServedVersions): number[] =>
+    Array.from({ length: highest - lowest + 1 }, (_, offset) => lowest + offset)
+  return new Map(Object.entries(core.versionVector).map(([service, one]) => [service, listRange(one).filter(isUsable)]))
 }
 
 /** Returns the reason of a halt once, at the moment at which `upstart wait` would end with it. */

@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict'
 import { rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { TypedEventEmitter } from '@libp2p/interface'
 import { VersionEvents } from '../../../node/libp2p/version-events.ts'
 import type { LogLine, Status, UpstartEvents } from '../../../node/libp2p.ts'
+import { STOP_MS } from '../../../node/peer/daemon/objects-and-calls.ts'
+import { mutator } from '../../../src/index.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 import { inProcess } from '../cli/in-process.ts'
+import { callProbe, packProbe } from '../peer/daemon/probe-service.ts'
 import { Nodes, record, type ServiceNode } from './nodes.ts'
 
 const TALKER = `export default class {
@@ -20,7 +25,7 @@ function listHalts(status: Status, afterSeconds: number[]): string[] {
   const reasons: string[] = []
   target.addEventListener('version:halted', ({ detail }) => reasons.push(detail.reason))
   let at = ''
-  const core = { log: { entries: () => [] }, objects: [] }
+  const core = { log: { entries: () => [] }, objects: [], versionVector: {} }
   const events = new VersionEvents({ core, status: () => ({ ...status, at }) } as never, target)
   for (const seconds of afterSeconds) {
     at = new Date(Date.parse(status.at) + 1000 * seconds).toISOString()
@@ -57,8 +62,8 @@ describe('what the program around the libp2p service sees (SPEC N40; real proces
   })
 
   it('stopping the node ends every call that still waits, whatever it waits for', async () => {
-    const a = await nodes.start('a')
-    const b = await nodes.start('b', { bootstrap: a.getMultiaddrs() })
+    const a = await nodes.start('a', { drainMs: 0 })
+    const b = await nodes.start('b', { bootstrap: a.getMultiaddrs(), drainMs: 0 })
     const c = await nodes.start('c', { bootstrap: a.getMultiaddrs() })
     const source = await fleet.variant('talker', 'v1', [])
     await writeFile(join(source, 'object.ts'), TALKER)
@@ -75,6 +80,44 @@ describe('what the program around the libp2p service sees (SPEC N40; real proces
     assert.deepEqual(names.slice(0, 3), ['OutcomeUnknown', 'OutcomeUnknown', 'Unavailable'])
     // The other peer may not have refused the call yet.
     for (const name of names.slice(3)) assert.match(name, /^(Unavailable|OutcomeUnknown)$/)
+  })
+
+  it('stopping the node gives a running call the drain time, and its provided function can still make calls', async () => {
+    const begun = Promise.withResolvers<void>()
+    const allowed = Promise.withResolvers<void>()
+    const store = mutator(async () => {
+      begun.resolve()
+      await allowed.promise
+      return await callProbe(a.services.upstart, 1, 'who', [], { to: { peer: `${a.peerId}` } })
+    })
+    const a: ServiceNode = await nodes.start('a', { provide: { store }, drainMs: 60_000 })
+    await a.services.upstart.inject((await packProbe(fleet, { provided: ['store'] })).path)
+    const call = callProbe(a.services.upstart, 1, 'locked', ['store'])
+    await begun.promise
+    const stopped = a.stop()
+    // The call has to outlast the least time that a shutdown grants.
+    await Promise.race([call, delay(2 * STOP_MS)])
+    allowed.resolve()
+    assert.deepEqual(await call, { peer: `${a.peerId}`, via: 'program' })
+    await stopped
+  })
+
+  it('the program learns when a version is served, aborted and retired', async () => {
+    const a = await nodes.start('a')
+    const { upstart } = a.services
+    const served = record(a, 'version:served')
+    const untilServed = (...versions: number[]): Promise<void> =>
+      until(`${versions} are reported`, () => isDeepStrictEqual(served.at(-1), { service: 'Probe', versions }), 60_000)
+    for (const versions of [[1], [1, 2], [1, 2, 3]]) {
+      await upstart.inject((await packProbe(fleet, { provided: [] })).path)
+      await untilServed(...versions)
+      await until('it is installed', () => upstart.status().objects['Probe']?.version === versions.at(-1), 60_000)
+    }
+    await upstart.inject(fleet.statement({ what: 'retire', target: fleet.entries[0]!.hash, callers: false }))
+    await untilServed(2, 3)
+    await upstart.inject(fleet.statement({ what: 'abort', target: fleet.entries[2]!.hash }))
+    await untilServed(2)
+    assert.equal(served.length, 5)
   })
 
   it('after its key is lost, a node gets its data back as the manual says', async () => {

@@ -333,6 +333,11 @@ function hasOwnTurns({ log, statements }: PeerQueries, { version, hash }: Entry,
   return !isRolling && takesRollbackTurns(log.schema, object, target)
 }
 
+export function isAborted(peer: PeerQueries, entry: Entry): boolean {
+  if (peer.log.schema.replaced.has(entry.hash)) return true
+  return peer.statements.abort(entry.hash) !== undefined && !isAllRemoved(peer, entry)
+}
+
 function loggedUpgrade(peer: PeerQueries, entry: Entry, usage: Usage): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
@@ -344,7 +349,7 @@ function loggedUpgrade(peer: PeerQueries, entry: Entry, usage: Usage): LoggedUpg
     hash,
     description: manifest.description,
     replaces: manifest.replaces ?? [],
-    aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
+    aborted: isAborted(peer, entry),
     ...(statements.abort(hash) !== undefined && { wasAborted: true as const }),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
