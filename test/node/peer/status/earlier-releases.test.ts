@@ -3,15 +3,19 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { writeUpgradeFile } from '../../../../node/peer/bundles/upgrade-file.ts'
 import { createPeerKey } from '../../../../node/peer/keys/peer-key.ts'
 import type { Network } from '../../../../node/peer/network/network.ts'
 import { type ControlHandlers, serveControl } from '../../../../node/peer/network/operator-protocol.ts'
 import { createNetwork } from '../../../../node/peer/network/own-network.ts'
 import type { Status } from '../../../../node/peer/status/report/status.ts'
+import { signEntry } from '../../../../src/trust/signed-metadata.ts'
+import { pieceTable } from '../../../../src/upgrade/piece-table.ts'
 import { PREVIOUS, releasesBefore } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { unpackStored } from '../../../rigs/release-fixtures/stored-archive.ts'
-import { testFleet } from '../../../src/upgrade/fleet.ts'
+import { FAR, testFleet, testManifest } from '../../../src/upgrade/fleet.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { record } from '../network/contract.ts'
 
@@ -19,7 +23,7 @@ const RELEASES = join(import.meta.dirname, '../../../fixtures/releases')
 
 describe('the status of a peer of an earlier release (SPEC J3)', function () {
   this.timeout(60_000)
-  const { rootBytes, trust } = testFleet()
+  const { rootBytes, trust, release: signers } = testFleet()
   let directory: string
   let network: Network
   let sent: Status
@@ -29,7 +33,8 @@ describe('the status of a peer of an earlier release (SPEC J3)', function () {
     network = await createNetwork({ fleet: trust.fleet, key: await createPeerKey(), listen: ['/ip4/127.0.0.1/tcp/0'] })
     record(network)
     const fault = (error: unknown) => assert.fail(String(error))
-    await serveControl(network, { admit: () => undefined, status: () => sent, fault } as unknown as ControlHandlers)
+    const handlers = { admit: () => undefined, status: () => sent, roots: () => [], fault }
+    await serveControl(network, handlers as unknown as ControlHandlers)
   })
   after(async () => {
     await network.close()
@@ -55,6 +60,14 @@ describe('the status of a peer of an earlier release (SPEC J3)', function () {
         assert.match(error, new RegExp(message, 's'))
       }
     })
+
+  it('inject sends no version to a peer that is too old', async () => {
+    sendFrozenStatus(releasesBefore(PREVIOUS).at(-1)!)
+    const bundle = Buffer.from('a bundle')
+    const entry = signEntry(testManifest(trust.fleet, { bundle: pieceTable(bundle) }), FAR, signers)
+    await writeUpgradeFile(join(directory, 'v1.upgrade'), entry, Readable.from([bundle]), bundle.length)
+    assert.match((await run('inject', 'v1.upgrade')).error, /or newer, so version 1 was not sent/)
+  })
 
   it('the commands show the status of the previous release', async () => {
     sendFrozenStatus(PREVIOUS)
