@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { PeerId } from '@libp2p/interface'
@@ -68,6 +69,8 @@ describe('a libp2p node with the service, in a fleet with the previous release (
 
   it('the connection of a released service to a current daemon lasts for two idle minutes', async () => {
     const daemon = await fleet.spawn('daemon', 'daemon', [])
+    // The service shares the packages of libp2p with the program around it.
+    symlinkSync(join(import.meta.dirname, '../../../node_modules'), join(fleet.directory, 'node_modules'))
     const released = await import(join(fleet.directory, 'package/dist/node/libp2p.js'))
     const data = join(fleet.directory, 'released')
     const upstart = released.upstart({ data, root: fleet.keys.rootBytes, sandbox: 'none', bootstrap: daemon.addresses })
