@@ -40,3 +40,12 @@ export function shortenAtWord(text: string, most: number): string {
   const end = space > 0 && most - space <= LONGEST_WORD ? space : most - 1
   return `${text.slice(0, end).toWellFormed()}…`
 }
+
+const KIB = 1024
+
+/** Formats a size, such as '812 B', '3.4 KiB' or '12 MiB'. */
+export function sayBytes(bytes: number): string {
+  if (bytes < KIB) return `${bytes} B`
+  const [amount, unit] = bytes < KIB * KIB ? [bytes / KIB, 'KiB'] : [bytes / KIB / KIB, 'MiB']
+  return `${amount < 10 ? amount.toFixed(1) : Math.round(amount)} ${unit}`
+}

@@ -82,6 +82,8 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       return stateGuard.stopMs
     },
     activityOf: (object) => stateGuard.watchOf(object).activity,
+    weighLack: async (...states) =>
+      (await import('./recovery/daemon/surveys.ts')).weighLack(host, options.data, ...states),
     problems: () => [...servers.problems(), ...stateGuard.problems()],
     listFindings: () => rehearsals.details(),
     onComposed: (listeners) => {
@@ -102,7 +104,11 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       publishPatches({ ...composed, servers })
     },
     onStarted: () => stopTasks.push(watchTurns({ ...below, stateGuard }), stateGuard.start()),
-    onJoined: () => adoptions.start(),
+    onJoined: () => {
+      adoptions.start()
+      // An operator may have deleted states while the peer was stopped, even those of a service that it no longer runs.
+      void site.previous?.sweep()
+    },
     onClosing: () => {
       adoptions.close()
       for (const stop of stopTasks) stop()

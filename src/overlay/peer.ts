@@ -112,6 +112,8 @@ export class Peer {
         return this.#onHeadSeen(event)
       case 'called':
         return this.#gossip.census.onCall(event.object, event.version)
+      case 'earlier-states':
+        return this.#components.retention.keepForStates(event.states)
       case 'gateway-types':
         return this.#components.retention.keepForGateways(event.entries)
       case 'piece-sent':

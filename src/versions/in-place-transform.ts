@@ -35,8 +35,6 @@ export interface InPlaceContext {
 export interface InPlaceOutcome {
   /** Whether the application's own command has changed any data. */
   isDataChanged: boolean
-  /** It is set if the application lists no data, so that its start has nothing to change. */
-  isStateless?: true | undefined
   /** The rewritten shipped files that were replaced. Only the code that release 0.5.0 compiled into bundles lists any. */
   replaced: string[]
 }

@@ -78,9 +78,14 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
 /**
  * Returns the disk space used by all files below a directory, in bytes. Files that vanish because the object is still serving
  * are ignored. Unreadable files are ignored too, because the subsequent copy reports them.
+ * @param seen the files with several hard links that have been counted, perhaps in another tree
  */
-export async function sizeOf(tree: string, except?: string, isLeftOut?: (path: string) => boolean): Promise<number> {
-  const seen = new Set<string>()
+export async function sizeOf(
+  tree: string,
+  except?: string,
+  isLeftOut?: (path: string) => boolean,
+  seen = new Set<string>()
+): Promise<number> {
   const left = except === undefined ? undefined : bytePath(except)
   // `walk` is synchronous, so it is not used here. The daemon calls this function and must not block on the disk.
   const measure = async (open: () => HeldDirectory): Promise<number> => {

@@ -88,15 +88,6 @@ export function sinceWhen(sinceMs: number, nowMs: number): string {
   return `${formatElapsed(Math.max(0, nowMs - sinceMs))} (since ${when})`
 }
 
-const KIB = 1024
-
-/** Formats a size, such as '812 B', '3.4 KiB' or '12 MiB'. */
-export function sayBytes(bytes: number): string {
-  if (bytes < KIB) return `${bytes} B`
-  const [amount, unit] = bytes < KIB * KIB ? [bytes / KIB, 'KiB'] : [bytes / KIB / KIB, 'MiB']
-  return `${amount < 10 ? amount.toFixed(1) : Math.round(amount)} ${unit}`
-}
-
 const BAR = 24
 
 /** Draws a progress bar. @param share the completed fraction, from 0 to 1 */

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { DatabaseSync } from 'node:sqlite'
 import { errorMessage } from '../../../src/error-codes.ts'
+import { sayBytes } from '../../../src/format.ts'
 import { shownPath, systemPath } from '../files/byte-paths.ts'
 import { type Entry, openReadable, walk } from '../files/held-directory.ts'
-import { sayBytes } from '../os/text-layout.ts'
 import { LARGE_DATABASE_BYTES, readJournalMode } from './file-format.ts'
 
 export const ENABLE_WAL = 'have the service run "PRAGMA journal_mode = WAL" when it opens the database'

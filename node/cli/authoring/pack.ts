@@ -2,7 +2,7 @@
 
 import { basename, dirname } from 'node:path'
 import { attempt, Refusal } from '../../../src/errors.ts'
-import { formatCount } from '../../../src/format.ts'
+import { formatCount, sayBytes } from '../../../src/format.ts'
 import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { blindSpots, namedPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -18,7 +18,7 @@ import { packWithRollback } from '../../authoring/pack/rollback/pack-rollback.ts
 import { hasRollback } from '../../authoring/pack/rollback/rollback-file.ts'
 import { type TypeReport, typeErrors } from '../../authoring/types/type-errors.ts'
 import { removeFile } from '../../base/files/removed-trees.ts'
-import { sayBytes, table } from '../../base/os/text-layout.ts'
+import { table } from '../../base/os/text-layout.ts'
 import { readEntry } from '../../peer/bundles/upgrade-file.ts'
 import { stepsToRepeat } from '../../peer/status/remedies/version-remedies.ts'
 import { type Answer, groupByText, noteLines, type Terminal } from '../command-output.ts'

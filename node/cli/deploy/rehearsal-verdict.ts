@@ -51,7 +51,7 @@ export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }
   })
 }
 
-/** The newest kept state and the data that was given up make way only on the operator's command. */
+/** For a day, the newest earlier state makes way only on the operator's command, as data that was given up always does. */
 function describeDiscards(status: Pick<Status, 'peers'>, hosts: readonly PeerStatus[], object: string): string {
   const describe = (field: 'previousStates' | 'givenUpStates', data: 'earlier' | 'given up'): string => {
     const keeping = hosts.filter((host) => host[field]?.some((one) => one.object === object)).map(({ peer }) => peer)

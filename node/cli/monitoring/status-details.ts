@@ -8,11 +8,7 @@ import { describePauseEnd, describePauseScope } from '../../../src/statements/de
 import { wrapped, wrappedTable } from '../../base/os/text-layout.ts'
 import { NO_NAMES, signersText } from '../../peer/keys/key-names.ts'
 import { isBeyondLoopback } from '../../peer/network/address-strings.ts'
-import {
-  describeEvictions,
-  describeGivenUpStates,
-  describePreviousStates
-} from '../../peer/status/applications/kept-copies.ts'
+import { describeEarlierStates, describeEvictions } from '../../peer/status/applications/kept-copies.ts'
 import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
 import { byUrgency } from '../../peer/status/report/service-summary.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../peer/status/report/status.ts'
@@ -210,9 +206,8 @@ export function detailSections(status: Status, columns: number, all: boolean): s
     ...paces,
     ...canaryLines(status),
     ...rateLines(status, all),
-    ...describePreviousStates(status),
-    ...describeEvictions(status),
-    ...describeGivenUpStates(status)
+    ...describeEarlierStates(status),
+    ...describeEvictions(status)
   ]
   return [
     trafficText(status, columns),

@@ -1,4 +1,4 @@
-/** Implements `discard`, which deletes the states that a peer keeps after migrations, and all data of a removed service (SPEC L25, L30). */
+/** Implements `discard`, which deletes the earlier states of a service, and all data of a removed service (SPEC L25, L30). */
 
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -10,10 +10,11 @@ import { canReach, takeRightsOf } from '../../base/files/owner-rights.ts'
 import { emptyDirectory, removeTree } from '../../base/files/removed-trees.ts'
 import { unreadable, unwritable } from '../../base/os/system-errors.ts'
 import {
-  discardPreviousState,
-  listGivenUpStates,
-  listPreviousStates
-} from '../../peer/daemon/objects/state-retention.ts'
+  discardState,
+  type EarlierState,
+  listEarlierStates,
+  removeDiscarded
+} from '../../peer/daemon/objects/earlier-states.ts'
 import { readStoredPeer, type StoredPeer } from '../../peer/store/stored-peer.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { checkDirectory } from './rehearsal-commands.ts'
@@ -61,22 +62,31 @@ async function deleteData(data: string, { objects }: StoredPeer, object: string)
   return paths.map((path) => ({ object, version, path }))
 }
 
-async function deleteStates(states: readonly Deleted[], otherwise: string): Promise<Answer> {
-  for (const state of states) await discardPreviousState(state)
-  const deleted = states.map(({ object, version, path }): Deleted => ({ object, version, path }))
-  const lines = deleted.map(
-    ({ object, version, path }) => `deleted the state of ${object} at version ${version}: ${path}`
-  )
+type Kind = EarlierState['kind']
+
+/** These kinds may be the only copies of some writes, so the operator has to ask for their deletion by name (SPEC L22, L31). */
+const SOLE_COPIES = {
+  'given up': { flag: '--given-up', what: 'that "undo --restore-data" has given up' },
+  seen: { flag: '--seen', what: 'that clients of a failed or replaced version may have seen' }
+} as const
+
+async function deleteStates(data: string, object: string, kinds: readonly Kind[], otherwise: string): Promise<Answer> {
+  const states = listEarlierStates(resolve(data), object).filter(({ kind }) => kinds.includes(kind))
+  for (const state of states) discardState(state)
+  if (states.length > 0) await removeDiscarded(resolve(data), () => true, object)
+  const deleted = states.map(({ version, path }): Deleted => ({ object, version, path }))
+  const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)
   return { json: { deleted }, text: lines.join('\n') || otherwise }
 }
 
-const listGivenUp = (data: string, object: string): Deleted[] =>
-  listGivenUpStates(resolve(data)).filter((one) => one.object === object)
-
-/** Data that was given up is the only copy of its writes, so the operator has to ask for its deletion by name (SPEC L31). */
-export async function discardGivenUp(data: string, object: string): Promise<Answer> {
+export async function discardSoleCopies(
+  data: string,
+  object: string,
+  kinds: readonly (keyof typeof SOLE_COPIES)[]
+): Promise<Answer> {
   await checkDirectory(data)
-  return await deleteStates(listGivenUp(data, object), `this peer keeps no data of ${object} that was given up`)
+  const what = kinds.map((kind) => SOLE_COPIES[kind].what).join(', or ')
+  return await deleteStates(data, object, kinds, `this peer keeps no data of ${object} ${what}`)
 }
 
 export async function discard(data: string, object: string): Promise<Answer> {
@@ -90,13 +100,14 @@ export async function discard(data: string, object: string): Promise<Answer> {
     const lines = deleted.map(({ path }) => `deleted the data of the removed service ${object}: ${path}`)
     return { json: { deleted }, text: lines.join('\n') || `this peer has no data of the removed service ${object}` }
   }
-  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
-  const answer = await deleteStates(states, `this peer keeps no state of ${object} from before a migration`)
-  const command = formatCommand(upstart`discard ${object} --given-up --data ${data}`)
+  const answer = await deleteStates(data, object, ['replaced'], `this peer keeps no earlier state of ${object}`)
+  const kinds = listEarlierStates(resolve(data), object).map(({ kind }) => kind)
+  const staying = Object.entries(SOLE_COPIES).filter(([kind]) => kinds.includes(kind as Kind))
   return withNotes(answer, [
-    ...(listGivenUp(data, object).length > 0
-      ? [`the data that "undo --restore-data" has given up stays; to delete it too, run: ${command}`]
-      : []),
+    ...staying.map(
+      ([, { flag, what }]) =>
+        `the data ${what} stays; to delete it too, run: ${formatCommand(upstart`discard ${object} ${[flag]} --data ${data}`)}`
+    ),
     ...(stored instanceof Refusal
       ? [`it is unknown whether ${object} has been removed, because ${stored.problem}`]
       : [])

@@ -283,21 +283,27 @@ export const findingsCommand = defineCommand<FindingsOptions>({
     (await import('./rehearsal-commands.ts')).showFindings(connect, peer, options)
 })
 
-export const discardCommand = defineCommand<{ data: string; givenUp?: boolean }>({
+export const discardCommand = defineCommand<{ data: string; givenUp?: boolean; seen?: boolean }>({
   name: 'discard',
-  summary: 'delete old states, or the data of a removed service',
-  description: 'delete the states that the local peer keeps after migrations, and all its data of a removed service',
-  examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'free the space before the day is over' },
+  summary: 'delete earlier states, or the data of a removed service',
+  description:
+    'delete the earlier states that the local peer keeps of a service, and all its data of a removed service',
+  examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'erase the data from before the last releases' },
   answer: { deleted: 'the `object`, `version` and `path` of each deleted state', 'notes?': '' },
   isLocal: true,
   options: (command) =>
     command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory())
-      .option('--given-up', 'delete only the data that "undo --restore-data" has given up, which has no other copy'),
-  run: async ({ data, givenUp }, [object]) => {
-    const { discard, discardGivenUp } = await import('./discard.ts')
-    return await (givenUp === true ? discardGivenUp : discard)(data, object!)
+      .option('--given-up', 'delete only the data that "undo --restore-data" has given up, which has no other copy')
+      .option(
+        '--seen',
+        'delete only the data that clients of a failed or replaced version may have seen, which has no other copy'
+      ),
+  run: async ({ data, givenUp, seen }, [object]) => {
+    const { discard, discardSoleCopies } = await import('./discard.ts')
+    const kinds = [...(givenUp === true ? ['given up' as const] : []), ...(seen === true ? ['seen' as const] : [])]
+    return await (kinds.length > 0 ? discardSoleCopies(data, object!, kinds) : discard(data, object!))
   }
 })
 

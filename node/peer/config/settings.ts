@@ -312,6 +312,14 @@ export const configurationSchema = z.strictObject({
     about:
       'number of good releases of each application whose code is kept for "upstart undo --to", while the disk has room'
   }),
+  keepStatesMs: z
+    .preprocess(readDuration, durationBetween(3_600_000, 366 * 24 * 3_600_000))
+    .default(30 * 24 * 3_600_000)
+    .register(fieldHelp, {
+      value: 'DURATION',
+      about: 'how long the peer keeps the data that an upgrade, a rollback or a recovery has replaced, such as 7d',
+      otherwise: '30d'
+    }),
   uploadLimitKib: wholeNumber(1, MAX_KIB, 'KiB per second').nullable().default(null).register(fieldHelp, {
     value: 'KIB',
     about: 'maximum rate at which bundles are sent to other peers, in KiB per second',
@@ -498,7 +506,17 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Join a fleet': ['data', 'root', 'ticket', 'bootstrap', 'mdns', 'joinTimeoutMs'],
   'Name and label the peer': ['name', 'group', 'labels'],
   'Be reached by other peers': ['listen', 'announce', 'relay', 'relayLimitKib'],
-  'Host services': ['classes', 'adopt', 'sandbox', 'allow', 'ignoreOpenBy', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
+  'Host services': [
+    'classes',
+    'adopt',
+    'sandbox',
+    'allow',
+    'ignoreOpenBy',
+    'memoryLimitMib',
+    'cpuLimit',
+    'drainMs',
+    'keepStatesMs'
+  ],
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'keepReleases', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients over HTTP': [

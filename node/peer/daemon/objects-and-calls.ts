@@ -5,7 +5,6 @@ import type { Logger } from 'pino'
 import { memoize } from '../../../src/caches.ts'
 import { shortPeer } from '../../../src/format.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../../src/http-method.ts'
-import { MAX_PREVIOUS_STATES } from '../../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import {
   entryOf,
@@ -15,6 +14,7 @@ import {
   versionsOf,
   viewDirectory
 } from '../../../src/overlay/routing/view-directory.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
@@ -37,10 +37,12 @@ import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
 import type { ObjectSite } from './objects/process-plans.ts'
+import { DAY_MS } from './objects/state-ledger.ts'
 import { StateRetention } from './objects/state-retention.ts'
 import type { AttachPlatform, Platform } from './platform.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
+import { reportStates } from './reports/state-reports.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
@@ -48,7 +50,6 @@ import type { RunningCore } from './running-core.ts'
 export const STOP_MS = 2_500
 
 type Below = Resources & RunningCore & Monitors
-type Restores = Pick<Platform['applications'], 'isOrdered' | 'listRestorable'>
 
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
@@ -86,7 +87,7 @@ export function createObjectsAndCalls(below: Below, attach: AttachPlatform): Obj
   const counters = new LazyClassCounters(logs.objects)
   const locality = new Locality({ core, group: below.options.group, bundles: below.bundles, changes })
   const site = createSite(below, {
-    restores: () => platform.applications,
+    platform: () => platform,
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf, provided: below }),
@@ -188,18 +189,20 @@ function findWantedWords(core: Below['core'], serving: ObjectSupervisor['serving
 
 function createSite(
   { options, host, release, core, loop, logs, settings, annex, bundles }: Below,
-  { outward, restores }: Pick<ObjectSite, 'outward'> & { restores(): Restores }
+  { outward, platform }: Pick<ObjectSite, 'outward'> & { platform(): Platform }
 ): ObjectSite {
+  const previous = createStateRetention({ options, core, loop, bundles, logs }, platform)
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)
     annex.publishChanges()
+    void previous.sweep()
   })
   settings.add(() => kept.problems())
   return {
     host,
     outward,
     kept,
-    previous: createStateRetention(options.data, logs.objects, { loop, bundles }, restores),
+    previous,
     directory: join(options.data, 'objects'),
     peer: core.id,
     group: options.group,
@@ -256,32 +259,29 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
 }
 
 function createStateRetention(
-  data: string,
-  log: Logger,
-  { loop, bundles }: Pick<Below, 'loop' | 'bundles'>,
-  restores: () => Restores
+  { options, core, loop, bundles, logs }: Pick<Below, 'options' | 'core' | 'loop' | 'bundles' | 'logs'>,
+  platform: () => Platform
 ): StateRetention {
+  const { data, keepStatesMs } = options
+  const isOfServer = (object: string, version: number): boolean =>
+    decodeVersion(core.log.schema.at(object, version)?.upgrade)?.server !== undefined
   return new StateRetention({
     data,
     now: Date.now,
-    log: (message, fields) => log.info(fields, message),
+    monotonicNow: () => performance.now(),
+    // Nothing can be recovered into a server, whose data is often far larger than that of other services.
+    keepMsOf: ({ object, version }) => (isOfServer(object, version) ? Math.min(DAY_MS, keepStatesMs) : keepStatesMs),
+    log: (message, fields) => logs.objects.info(fields, message),
     removeSpareCode: () => bundles.awaitRoom(() => loop.makeRoom(undefined, false)),
-    isOrdered: (state) => restores().isOrdered(state),
-    listRestorable: (object) => restores().listRestorable(object),
-    publish: (states, givenUp, evicted) => {
-      const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
-      const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))
-      const evictedStates = selectPublished(evicted)?.map(({ object, version }) => ({ object, version }))
-      loop.post({ type: 'annex', fields: { previousStates, givenUpStates, evictedStates } })
+    isOrdered: (state) => platform().applications.isOrdered(state),
+    listRestorable: (object) => platform().applications.listRestorable(object),
+    weighLack: (earlier, successor) => platform().weighLack(earlier, successor),
+    publish: (states, deletions) => {
+      const restorable = states.filter(({ kind }) => kind !== 'seen')
+      loop.post({ type: 'earlier-states', states: restorable.map(({ object, version }) => ({ object, version })) })
+      loop.post({ type: 'annex', fields: reportStates(states, deletions) })
     }
   })
-}
-
-/** Prefers the newest state of each object, so that the many releases of one service do not hide the state of another. */
-function selectPublished<State extends { object: string }>(states: readonly State[]): State[] | undefined {
-  const newest = new Set(new Map(states.map((one) => [one.object, one])).values())
-  const chosen = [...states.filter((one) => !newest.has(one)), ...newest].slice(-MAX_PREVIOUS_STATES)
-  return states.length === 0 ? undefined : states.filter((one) => chosen.includes(one))
 }
 
 /** Returns a function that tells the fleet that a version is in use. */

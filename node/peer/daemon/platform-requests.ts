@@ -7,7 +7,7 @@ import type { Service } from '../gateway/passthrough.ts'
 import type { StrayFiles, StrayRules } from '../process-protocol/stray-files.ts'
 import type { KeptData } from '../status/applications/kept-copies.ts'
 import type { DownloadPart, HostStates, Survey } from '../status/applications/recovery-report.ts'
-import type { PreviousState } from './objects/state-retention.ts'
+import type { EarlierState } from './objects/earlier-states.ts'
 
 /** Takes the application's response, and returns the function that responds instead. Returns undefined if that response stands. */
 export type Replace = (status: number, headers: Headers) => Answer | undefined
@@ -23,7 +23,7 @@ export interface ApplicationRequests {
   /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */
   isOverlapping(object: string, attempt: number): boolean
   /** Whether an operator has ordered the restore of a kept state, and the object has yet to carry it out. */
-  isOrdered(state: PreviousState): boolean
+  isOrdered(state: EarlierState): boolean
   listRestorable(object: string): number[]
   /** @throws Refusal if the search has no result */
   findStrayFiles(object: string, rules: StrayRules): Promise<StrayFiles>

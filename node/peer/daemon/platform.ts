@@ -54,6 +54,8 @@ export interface Platform {
   readonly rescueMs: number
   /** Returns a value that changes when an object writes to its files. */
   activityOf(object: string): unknown
+  /** Counts what a state lacks of an earlier one, given their paths. Rejects if they cannot be compared. */
+  weighLack(earlier: string, successor: string): Promise<number>
   problems(): OwnProblem[]
   /** Returns what `upstart findings` shows. */
   listFindings(): unknown[]

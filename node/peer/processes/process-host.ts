@@ -107,8 +107,7 @@ const transformedSchema = z.object({
   outcome: z
     .object({
       isDataChanged: z.boolean(),
-      replaced: z.array(z.string()).max(100),
-      isStateless: z.literal(true).optional()
+      replaced: z.array(z.string()).max(100)
     })
     .optional()
 })

@@ -8,7 +8,7 @@
  * has a removed service that no replacement can involve.
  *
  * The last few good releases of an application stay too, so that a rollback can return to them (B13). They have keepers, and the
- * application's hosts keep those that they have.
+ * application's hosts keep those that they have. A host also keeps the code of each of its earlier states.
  *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
  * is full, unneeded bundles are deleted at once, followed by the kept releases, and then by the bundles that are kept for other
@@ -50,10 +50,16 @@ const KEEPER_PRIORITY = 2_000_000
 
 const bundleOf = ({ manifest }: Entry): string => manifest.bundle.sha256
 
+interface KeptReleases {
+  listKept(object: string): readonly number[]
+  /** Returns the release whose code a version has, or undefined if the version is not of an application. */
+  originOf(object: string, version: number): number | undefined
+}
+
 export class BundleRetention {
   readonly pieces: BundleTransfer
   /** Says which releases are kept. It is set after the construction, because the releases are a higher layer. */
-  releases: { listKept(object: string): readonly number[] } | undefined
+  releases: KeptReleases | undefined
   readonly #context: PeerContext
   readonly #view: View
   /** The inputs of the last assignment, which are used to detect changes, and the time of that assignment. */
@@ -72,6 +78,7 @@ export class BundleRetention {
   #rankedView = -1
   /** The bundles that were removed because the disk was full. This process does not keep them for other peers again. */
   readonly #evicted = new SmallSet<string>()
+  #earlierStates: readonly { object: string; version: number }[] | undefined
 
   constructor(context: PeerContext, view: View, membership: Membership) {
     this.#context = context
@@ -92,6 +99,12 @@ export class BundleRetention {
   /** Fetches and keeps the bundles of these entries, because the gateways decode JSON by the types in them (SPEC N34). */
   keepForGateways(hashes: readonly string[]): void {
     this.#context.gatewayTypes = hashes.flatMap((hash) => this.#context.log.get(hash) ?? [])
+    this.#seenCounters = -1
+    this.#context.report('objectStates')
+  }
+
+  keepForStates(states: readonly { object: string; version: number }[]): void {
+    this.#earlierStates = states
     this.#seenCounters = -1
     this.#context.report('objectStates')
   }
@@ -149,11 +162,21 @@ export class BundleRetention {
     return [...new Set(entries)].filter(({ hash }) => !statements.forgotten(hash))
   }
 
+  /** Returns the code with which an application can return to each earlier state of this peer. */
+  #listStateCode(): Entry[] {
+    const { log, removed, statements } = this.#context
+    const entries = (this.#earlierStates ?? []).flatMap(({ object, version }) => {
+      const origin = this.releases?.originOf(object, version)
+      return origin === undefined || removed.has(object) ? [] : listCodeOf(log, object, [origin])
+    })
+    return entries.filter(({ hash }) => !statements.forgotten(hash))
+  }
+
   /** Returns the bundles that this peer does not fetch, but that stay if it has them. */
   #listHeld(): ReadonlySet<string> {
     const { objects } = this.#context
     const own = this.#listKeptCode((object) => objects.get(object)?.state.current != null)
-    const held = [...own, ...this.#listDisputed()]
+    const held = [...own, ...this.#listStateCode(), ...this.#listDisputed()]
     return held.length === 0 ? NO_BUNDLES : new Set(held.map(bundleOf))
   }
 
@@ -166,8 +189,8 @@ export class BundleRetention {
 
   /** Lists the bundles that are stored only for a rollback, in the order in which they make way. */
   #listSpare(): string[] {
-    const served = listServedCode(this.#context)
-    const spare = this.#listKeptCode().filter((entry) => !served.includes(entry))
+    const staying = [...listServedCode(this.#context), ...this.#listStateCode()]
+    const spare = this.#listKeptCode().filter((entry) => !staying.includes(entry))
     return spare.reverse().map(bundleOf)
   }
 

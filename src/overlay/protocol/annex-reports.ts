@@ -26,6 +26,8 @@ export const MAX_LISTENERS = 32
 export const MAX_PORTS = 16
 export const MAX_LOST = 8
 export const MAX_PREVIOUS_STATES = 8
+export const MAX_EARLIER_STATES = 48
+export const MAX_DELETED_STATES = 16
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 export const MAX_RECENT_TURNS = 4
@@ -134,8 +136,25 @@ const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hou
 /** An operator's ticket that the peer has seen. */
 const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 
-/** A state from before a hand-written migration, which the peer keeps until a time in Unix seconds. */
+/** A state that a switch has replaced, and that the peer keeps until a time in Unix seconds. */
 const previousStateSchema = z.object({ object: nameSchema, version: versionSchema, until: count.max(2 ** 40) })
+
+/** An earlier state as its version, its size in KiB, and either its end in Unix seconds or the kind that has no end (SPEC L25). */
+const earlierStateSchema = z.tuple([
+  versionSchema,
+  count.nullable(),
+  z.union([previousStateSchema.shape.until, z.enum(['given up', 'seen'])])
+])
+
+const deletionCauseSchema = z.enum(['expired', 'limit', 'space', 'operator'])
+
+/** The deletion of an earlier state, as its object, its version, the cause, and the time in Unix milliseconds. */
+export const deletedStateSchema = z.tuple([
+  nameSchema,
+  versionSchema,
+  deletionCauseSchema,
+  count.max(Date.UTC(9999, 0))
+])
 
 /** The last stop of an object that has cut off requests, or that has killed an application. */
 const forcedStopSchema = z.object({
@@ -313,6 +332,9 @@ export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
 export type VotingReport = Readonly<z.infer<typeof votingSchema>>
 export type DiskMark = Readonly<z.infer<typeof diskMarkSchema>>
 export type ReportedPreviousState = Readonly<z.infer<typeof previousStateSchema>>
+export type ReportedEarlierState = z.infer<typeof earlierStateSchema>
+export type ReportedDeletion = z.infer<typeof deletedStateSchema>
+export type DeletionCause = z.infer<typeof deletionCauseSchema>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
 export type ReportedListener = Readonly<z.infer<typeof listenerSchema>>
@@ -356,10 +378,9 @@ export const reportFields = {
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
   /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that the previous release enforces there. */
   earlierFaults: lenient(publishedVerdictsSchema),
+  /** This report and the next two repeat a few items of `earlierStates` and `deletedStates` for the peers of 0.12.0. */
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
-  /** The states that a return to kept data has given up, and that no operator has deleted yet. */
   givenUpStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
-  /** The latest states that were deleted before their day had ended, because their space was needed. */
   evictedStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
   ports: lenient(z.array(portSchema).max(MAX_PORTS)),
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
@@ -381,6 +402,9 @@ export const reportFields = {
   /** Present if the host lacks the server programs of PostgreSQL. */
   lacksPostgres: lenient(z.literal(true)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
+  /** The deletions of the last day. These two reports consist of tuples, because nearly every annex has them. */
+  deletedStates: lenient(z.array(deletedStateSchema).max(MAX_DELETED_STATES)),
+  earlierStates: lenient(byObjectSchema(z.array(earlierStateSchema).max(MAX_EARLIER_STATES))),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),
   notCompared: lenient(z.array(z.object({ object: nameSchema, text: z.string().max(MAX_GAP_TEXT) }))),

@@ -273,6 +273,8 @@ export type Event =
   | { type: 'called'; object: string; version: number }
   /** The gateways of this peer need the types in the bundles of these entries, and no others (SPEC N34). */
   | { type: 'gateway-types'; entries: readonly string[] }
+  /** This peer keeps the data of these versions, so it also keeps the code that a restore needs (SPEC B13). */
+  | { type: 'earlier-states'; states: readonly { object: string; version: number }[] }
   /** A piece has been sent, or could not be sent. Either way, there is room for the next piece. */
   | { type: 'piece-sent'; to: string; bundle: string; index: number }
   /**

@@ -9,6 +9,7 @@ import { listApplications, readApplicationLog } from '../../upgrade/application/
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { findWaiver } from '../../upgrade/standing/choice.ts'
+import { findVersion } from '../../upgrade/standing/evidence.ts'
 import { listKeptReleases } from '../../upgrade/standing/kept-releases.ts'
 import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -182,6 +183,11 @@ export class Releases {
     return served.length === 0
       ? []
       : listKeptReleases(this.standings.of(object), served, this.context.limits.keepReleases)
+  }
+
+  originOf(object: string, version: number): number | undefined {
+    const found = findVersion(this.standings.of(object), version)
+    return found?.isOfApplication === true ? found.origin : undefined
   }
 
   sealRecord(): void {

@@ -9,8 +9,8 @@ import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:pa
 import { Readable } from 'node:stream'
 import { type Header, pack as tarPack } from 'tar-stream'
 import { Refusal } from '../../../../src/errors.ts'
+import { sayBytes } from '../../../../src/format.ts'
 import { MAX_BUNDLE_BYTES } from '../../../../src/upgrade/manifest.ts'
-import { sayBytes } from '../../../base/os/text-layout.ts'
 import { BORROWED } from '../../../library/program/installation.ts'
 import type { FileRange } from '../shared-files.ts'
 

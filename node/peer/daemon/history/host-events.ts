@@ -1,6 +1,7 @@
-/** Finds the turns, tasks, reboots, updates and restarts of the fleet's peers, by comparing each status with the last one. */
+/** Finds the turns, tasks, deleted states, reboots, updates and restarts of the fleet's peers, by comparing each status with the last one. */
 import { z } from 'zod'
 import {
+  MAX_DELETED_STATES,
   MAX_RECENT_TASKS,
   type ReportedTask,
   type ReportedTurn
@@ -18,7 +19,9 @@ export const hostMarkSchema = z.object({
   boot: z.string().optional(),
   turns: z.array(z.string()),
   /** It is omitted if there are none. */
-  tasks: z.array(z.string()).optional()
+  tasks: z.array(z.string()).optional(),
+  /** The times of the deletions of earlier states. It is omitted if there are none. */
+  deletions: z.array(z.number()).optional()
 })
 export type HostMark = z.infer<typeof hostMarkSchema>
 
@@ -29,6 +32,13 @@ const REMEMBERED_TASKS = 2 * MAX_RECENT_TASKS
 const FRESH_MS = 10 * 60_000
 
 const CAUSES = { hang: 'the "alive" hook has failed', rescue: 'its open files were deleted' } as const
+
+const DELETIONS = {
+  expired: 'its time was over',
+  limit: 'too many are kept',
+  space: 'the disk had too little free space',
+  operator: 'an operator has discarded it'
+} as const
 
 type HostEvent = Pick<FleetEvent, 'at' | 'event' | 'kind' | 'object' | 'version' | 'text' | 'lastedMs' | 'exitCode'>
 
@@ -69,7 +79,16 @@ export function findHostEvents(
   const known = [...(before?.turns ?? []), ...news.map(keyOfTurn)].slice(-REMEMBERED_TURNS)
   const newTasks = (host.recentTasks ?? []).filter((one) => !before?.tasks?.includes(keyOfTask(one)))
   const tasks = [...(before?.tasks ?? []), ...newTasks.map(keyOfTask)].slice(-REMEMBERED_TASKS)
-  const mark = { incarnation, release, boot, turns: known, ...(tasks.length > 0 && { tasks }) }
+  const deleted = (host.deletedStates ?? []).filter((one) => !before?.deletions?.includes(one.at))
+  const deletions = [...(before?.deletions ?? []), ...deleted.map((one) => one.at)].slice(-2 * MAX_DELETED_STATES)
+  const mark = {
+    incarnation,
+    release,
+    boot,
+    turns: known,
+    ...(tasks.length > 0 && { tasks }),
+    ...(deletions.length > 0 && { deletions })
+  }
   const isFresh = ({ since }: ReportedTurn): boolean => before !== undefined || Date.parse(at) - since * 1000 < FRESH_MS
   const events = news.filter(isFresh).map(
     (one): HostEvent => ({
@@ -82,6 +101,12 @@ export function findHostEvents(
   )
   for (const task of newTasks)
     if (before !== undefined || Date.parse(at) - endOfTask(task) < FRESH_MS) events.push(toTaskEvent(task, host, at))
+  for (const { object, version, cause, at: deletedAt } of deleted) {
+    if (before === undefined && Date.parse(at) - deletedAt >= FRESH_MS) continue
+    const text = `${nameOf(host)}: the earlier state of ${object} at version ${version} was deleted, because ${DELETIONS[cause]}`
+    const time = new Date(Math.min(deletedAt, Date.parse(at))).toISOString()
+    events.push({ at: time, event: 'deleted', kind: 'state', object, version, text })
+  }
   if (before === undefined) return { mark, events }
   const add = (event: HostEvent['event'], text: string): void =>
     void events.push({ at, event, kind: 'peer', text: `${nameOf(host)}: ${text}` })

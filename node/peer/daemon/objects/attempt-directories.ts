@@ -15,6 +15,7 @@ import { LENT_CODE } from '../../process-protocol/code-seals.ts'
 import type { Outward } from '../../process-protocol/host.ts'
 import type { ReusedCode } from './extension.ts'
 import type { KeptStates } from './kept-states.ts'
+import { readMark } from './replaced-states.ts'
 import type { StateRetention } from './state-retention.ts'
 
 export interface AttemptDirectoriesInit {
@@ -22,7 +23,7 @@ export interface AttemptDirectoriesInit {
   directory: string
   /** Preserves the states of failed attempts that clients may have seen. @default the states are deleted */
   kept?: KeptStates
-  /** Keeps the old state after a migration. @default the state is deleted */
+  /** Keeps the states that switches have replaced. @default they are deleted */
   previous?: StateRetention
   /** Returns the spare directory for an object's code. @default no directory is reused */
   spareCode?(object: string): ReusedCode
@@ -112,18 +113,21 @@ export class AttemptDirectories {
       if (attempt !== keep && !isUsed(attempt)) await kept?.keepIfChanged(object, this.pathOf(object, attempt), attempt)
     // Free this copy first, because older states make way if the disk lacks room.
     for (const name of [INPUT, LENT_CODE]) await removeGradually(join(directory, String(keep), name), { isUrgent })
+    const staying = new Set<number>()
     for (const attempt of attempts.filter((one) => one !== keep && !isUsed(one))) {
       const path = this.pathOf(object, attempt)
-      const fate = attempt < keep ? previous?.readMark(path) : undefined
+      const mark = attempt < keep ? readMark(path) : undefined
       // A state that was given up is the only copy of some writes, so it stays as it is.
-      if (fate !== 'given up') await this.reclaimCode(object, path, fate === 'kept')
-      if (attempt < keep) await previous?.keepIfMarked(object, path)
+      if (mark?.kind !== 'given up') await this.reclaimCode(object, path, mark !== undefined)
+      if (mark !== undefined && (await previous?.keep(object, path, mark)) === 'stays') staying.add(attempt)
     }
     const spare = spareCode?.(object)
     if (spare?.measure(this.pathOf(object, keep)) === undefined) await spare?.discard()
     const names = await readdir(directory)
-    const old = names.filter((name) => name !== String(keep) && !isUsed(Number.parseInt(name, 10)))
+    const stays = (attempt: number): boolean => isUsed(attempt) || staying.has(attempt)
+    const old = names.filter((name) => name !== String(keep) && !stays(Number.parseInt(name, 10)))
     for (const name of old) await removeGradually(join(directory, name), { isUrgent })
-    await previous?.sweep()
+    // A sweep may read gigabytes, and the object's next command must not wait for that.
+    void previous?.sweep()
   }
 }

@@ -24,7 +24,7 @@
 import type { ForcedStop } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { MigrateTrial } from '../../../../src/versions/in-place-transform.ts'
 import type { NotStarted } from '../../../base/os/not-started.ts'
-import type { ObjectPlan, ObjectProcess, TransformPlan, TransformProcess } from '../../process-protocol/host.ts'
+import type { ObjectPlan, ObjectProcess, TransformPlan } from '../../process-protocol/host.ts'
 import type { CallDelivery, Running } from '../calls/object-service.ts'
 
 /** The state that an upgrade starts from. `future` lists the versions of the object's future simulation objects. */
@@ -181,7 +181,7 @@ export interface AttemptExtension {
   /** Called during the downtime, before the transform function runs. Resolves with what a trial of that function has shown. */
   beforeTransform?(from: OldState): Promise<MigrateTrial | undefined>
   /** The new state is complete, and nothing has started on it. */
-  afterTransform?(from: OldState, outcome: TransformProcess['outcome']): Promise<void>
+  afterTransform?(from: OldState): Promise<void>
   /** The attempt has been abandoned. Resolves when the extension's own processes have exited, and never rejects. */
   end?(): Promise<void>
 }

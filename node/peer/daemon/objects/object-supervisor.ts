@@ -52,6 +52,7 @@ import type {
 } from './extension.ts'
 import { watchHealth } from './health-watch.ts'
 import { type ObjectSite, ProcessPlans } from './process-plans.ts'
+import { markReplaced } from './replaced-states.ts'
 import type { Server, ServerInit } from './server-extension.ts'
 import { type ClosingObject, closeCallersFirst } from './shutdown-order.ts'
 import { type Attempt, asError, isTransient, UpgradeAttempt } from './upgrade-attempt.ts'
@@ -478,7 +479,7 @@ export class ObjectSupervisor {
       makeRoom: async (neededBytes) => await this.#init.previous?.makeRoom(neededBytes),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) =>
-        this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
+        markReplaced(this.directoryOf(object, from.attempt), from.version, { by: version, at: Date.now() }),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     })

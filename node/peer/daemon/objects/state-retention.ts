@@ -1,158 +1,94 @@
-/**
- * Keeps an object's old state for a day after a migration, so that an operator can recover what the migration has lost. If space
- * is needed, the states make way early, oldest first. The newest state of an object does not, and neither does one that
- * `undo --restore-data` would return to, or has ordered.
- *
- * A state that was given up for such a kept state is the only copy of acknowledged writes, so only an operator deletes it.
- *
- * A marker file is written next to the old state before the migration runs. The state is therefore kept even if the peer crashes
- * between the commit and the cleanup.
- *
- * The day is counted on the monotonic clock while the peer runs, because a wall clock that jumps ahead must not delete the only
- * copy of lost rows. The count is stored with the state. A crash can lose some of the count, which only keeps the state longer.
- */
+/** Keeps the earlier states of all objects, and decides when one is deleted (SPEC L25). */
 
-import { existsSync, readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
-import { errorMessage, onCode, unlessCode } from '../../../../src/error-codes.ts'
-import { KEPT_COPY } from '../../../../src/names.ts'
-import { makeDirectories, moveDirectory } from '../../../base/files/directories.ts'
-import { syncOne } from '../../../base/files/file-sync.ts'
-import { removeFile, removeTree } from '../../../base/files/removed-trees.ts'
-import { freeBytes, INPUT, packagesIn, sizeOf } from '../../../base/files/state-files.ts'
+import { existsSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { errorMessage } from '../../../../src/error-codes.ts'
+import type { DeletionCause, ReportedDeletion } from '../../../../src/overlay/protocol/annex-reports.ts'
+import { freeBytes, sizeOf } from '../../../base/files/state-files.ts'
 import { repeatWithoutOverlap } from '../../../base/os/repeating.ts'
-import { lacksSpace } from '../../../base/os/system-errors.ts'
 import {
-  DAY_MS,
+  DISCARDED,
+  discardState,
   type EarlierState,
+  findStateBefore,
   listEarlierStates,
-  namesIn,
-  REPLACEMENT,
-  type Replacement,
-  readReplacement
+  removeDiscarded
 } from './earlier-states.ts'
+import { RESERVE_BYTES, type ReplacedState, type StateMark, setAside, takeOverStates } from './replaced-states.ts'
+import { DAY_MS, keyOf, StateLedger, type StateLedgerInit } from './state-ledger.ts'
 
-const KEEP_MS = DAY_MS
+/** The limit for each object. The states that only an operator deletes do not count. */
+const MAX_STATES = 5
 const SWEEP_MS = 5_000
-/** The space that must stay free, in addition to the two copies of the state that the next migration needs. */
-const RESERVE_BYTES = 256 * 1024 * 1024
-const MARKER = '.migrated'
-/**
- * The suffix of the file that says for how many milliseconds a state has been kept. The file lies next to the state, because hosted
- * code could have left a symlink of that name inside the state.
- */
-const COUNT = '.kept-ms'
-/** How often that file is written. The published time of the deletion may be off by as much. */
-const PRECISION_MS = 600_000
-/** A state gets this prefix before it is deleted, so that a partly deleted state never looks complete. */
-const DISCARDED = 'discarded-'
-const GIVEN_UP_MARKER = '.given-up'
-/** A state with this name is never deleted automatically. */
-const GIVEN_UP = /^version-(\d+)-given-up-(\d+)$/
-/** The empty file that stands for a state that has made way, until its day would have ended. */
-const EVICTED = /^version-(\d+)-until-(\d+)\.evicted$/
 
-export interface PreviousState {
-  object: string
-  /** The version that wrote the state. */
-  version: number
-  /** When the state is expected to be deleted, in Unix seconds. */
-  until: number
-  path: string
+/** `bytes` includes the files that the state shares with others, and is undefined until it has been measured. */
+export type MeasuredState = EarlierState & { bytes: number | undefined }
+
+/** What this process has found out about a state by reading it. */
+interface Findings {
+  bytes?: number
+  isShared?: boolean
+  /** What the state with the path `successor` lacks of it. */
+  weighed?: { successor: string; lack: number }
 }
 
-export type GivenUpState = Omit<PreviousState, 'until'>
-
-const previousIn = (data: string): string => join(data, 'previous')
-
-/** Returns the directory of a kept state, whether or not it exists. */
-export const pathOfKept = (data: string, object: string, name: string): string => join(previousIn(data), object, name)
-
-/** Lists the states in a peer's data directory that are kept for a day, oldest first. */
-export const listPreviousStates = (data: string): PreviousState[] => listNamed(data, KEPT_COPY)
-
-/** Lists the states that are kept until an operator deletes them, oldest first. */
-export const listGivenUpStates = (data: string): GivenUpState[] =>
-  listNamed(data, GIVEN_UP).map(({ until: _, ...state }) => state)
-
-function listNamed(data: string, pattern: RegExp): PreviousState[] {
-  const states = namesIn(previousIn(data)).flatMap((object) =>
-    namesIn(join(previousIn(data), object)).flatMap((name) => {
-      const [, version, until] = pattern.exec(name) ?? []
-      const path = join(previousIn(data), object, name)
-      return version === undefined ? [] : [{ object, version: Number(version), until: Number(until), path }]
-    })
-  )
-  return states.sort((a, b) => a.until - b.until || a.version - b.version)
-}
-
-/**
- * Returns the state that an object had when it first went beyond a version, with the time until which it was in use. A peer that
- * has skipped that version has the state of an earlier one. Any older state would give up the writes to good versions too.
- */
-export function findStateBefore(data: string, object: string, version: number) {
-  const state = listPreviousStates(data)
-    .filter((one) => one.object === object && one.version <= version)
-    .findLast((one) => one.version === version || (readReplacement(one.path)?.by ?? 0) > version)
-  return state && { ...state, stoppedAt: readReplacement(state.path)?.at ?? 1000 * state.until - KEEP_MS }
-}
-
-export async function discardPreviousState({ path }: GivenUpState): Promise<void> {
-  const discarded = join(dirname(path), `${DISCARDED}${basename(path)}`)
-  for (const suffix of [COUNT, REPLACEMENT]) await removeTree(path + suffix)
-  if (moveDirectory(path, discarded)) await removeTree(discarded)
-}
-
-export interface StateRetentionInit {
-  data: string
-  /** Returns the wall-clock time in milliseconds. */
-  now(): number
-  /** Returns the time on a monotonic clock in milliseconds. @default `performance.now` */
-  monotonicNow?(): number
-  /** Called with the states that exist and those that have made way early, whenever they may have changed. */
-  publish(states: readonly PreviousState[], givenUp: readonly GivenUpState[], evicted: readonly PreviousState[]): void
-  /** Whether an operator has ordered a return to the state, which then stays until that is done. @default false */
-  isOrdered?(state: PreviousState): boolean
-  /** Lists the versions that `undo --restore-data` would restore. The newest state may hold the very damage. @default none */
-  listRestorable?(object: string): number[]
-  /** Deletes one bundle that is kept only for a rollback. Resolves with false if there is none. @default there is none */
-  removeSpareCode?(): Promise<boolean>
+export interface StateRetentionInit extends StateLedgerInit {
+  /** Called whenever the states or the deletions have changed. */
+  publish(states: readonly MeasuredState[], deletions: readonly ReportedDeletion[]): void
+  /** Whether an operator has ordered a return to the state, which then stays until that is done. */
+  isOrdered(state: EarlierState): boolean
+  /** Lists the versions that a plain `undo --restore-data` would restore. */
+  listRestorable(object: string): number[]
+  /** Counts what a state lacks of an earlier one, given their paths. Rejects if they cannot be compared. */
+  weighLack(earlier: string, successor: string): Promise<number>
+  /** Deletes one bundle that is kept only for a rollback. Resolves with false if there is none. */
+  removeSpareCode(): Promise<boolean>
   log(message: string, fields: Record<string, string | number>): void
   /** Returns the free space of the disk in bytes. @default that of `data` */
   freeBytes?(): number
 }
 
-/** What this process knows about a kept state. */
-interface Tracked {
-  readonly bytes: number
-  /** The time on the monotonic clock at which the state's day began. */
-  readonly since: number
-  /** The content of the `COUNT` file. */
-  storedMs: number
-  /** The published time of the deletion, in Unix seconds. */
-  until: number
-}
-
-/** Owns the directory `previous`. It looks at the disk periodically, but only while it keeps a state. */
+/**
+ * Owns the earlier states. It deletes one only if a switch has replaced it, and if no reader, order or problem needs it. The
+ * *latest* states of an object are its newest one and those that a plain restore would return to. They are exempt from the limit,
+ * and a short disk takes them last, and only after a day.
+ *
+ * Sharing, weighing and deleting take turns in the background. The disk is read periodically, but only while there are states.
+ */
 export class StateRetention {
   readonly #init: StateRetentionInit
+  readonly #ledger: StateLedger
+  #states: readonly EarlierState[] = []
+  /** The paths of the states that are not among the latest. */
+  #older: ReadonlySet<string> = new Set()
   /** The key is the path of the state. */
-  #tracked = new Map<string, Tracked>()
-  #kept: readonly PreviousState[] = []
+  readonly #known = new Map<string, Findings>()
+  /** The replaced directories that could not be moved yet, by path. */
+  readonly #unmoved = new Map<string, ReplacedState>()
   readonly #holds = new Set<{ path: string }>()
   readonly #protections: ((state: EarlierState) => boolean)[] = []
-  #evictions = 0
-  #hasPublished = false
+  /** `of` describes the states for which the space was measured. */
+  #evictable = { of: '', bytes: 0 }
+  #published = JSON.stringify([[], []])
+  /** Work that fails is retried in each sweep, but each failure is logged only once. */
+  readonly #failures = new Set<string>()
   #endSweeps: (() => void) | undefined
-  #sweeping: Promise<void> = Promise.resolve()
+  #turns: Promise<unknown> = Promise.resolve()
   #isClosed = false
 
   constructor(init: StateRetentionInit) {
     this.#init = init
+    this.#ledger = new StateLedger(init)
+    // Paths must not change once an attempt may use them.
+    this.#try('the states of the previous release could not be renamed', () => takeOverStates(init.data))
   }
 
-  /** Keeps a state from being deleted while the caller reads it. Only `upstart discard` still deletes it. */
+  /** Returns the states of an object, oldest first. */
+  list(object: string): EarlierState[] {
+    return listEarlierStates(this.#init.data, object)
+  }
+
+  /** Keeps a state from being deleted or changed while the caller reads it. Only `upstart discard` still deletes it. */
   hold(path: string): Disposable {
     const hold = { path }
     this.#holds.add(hold)
@@ -164,257 +100,269 @@ export class StateRetention {
     this.#protections.push(isNamed)
   }
 
-  #isNeeded(state: PreviousState): boolean {
-    if (this.#holds.values().some(({ path }) => path === state.path)) return true
-    const listed = listEarlierStates(this.#init.data, state.object).find(({ path }) => path === state.path)
-    if (listed !== undefined && this.#protections.some((isNamed) => isNamed(listed))) return true
-    return this.#init.isOrdered?.(state) === true
+  /** Turns a marked directory into an earlier state. If that fails, the directory must stay, and each sweep tries again. */
+  async keep(object: string, attemptDirectory: string, mark: StateMark): Promise<'moved' | 'stays'> {
+    if (this.#unmoved.has(attemptDirectory)) return 'stays'
+    const { now, keepMsOf } = this.#init
+    const namedAt = now() + (mark.kind === 'replaced' ? keepMsOf({ object, version: mark.version }) : 0)
+    const state = { ...mark, object, attemptDirectory, namedAt }
+    const isMoved = await this.#move(state)
+    if (!isMoved) this.#unmoved.set(attemptDirectory, state)
+    this.#refresh()
+    return isMoved ? 'moved' : 'stays'
   }
 
-  /**
-   * Marks the state that a migration is about to read. The marker is durable once the promise resolves.
-   * @param by the version that is to replace the state
-   */
-  async mark(attemptDirectory: string, version: number, by: number): Promise<void> {
-    const replacement: Replacement = { by, at: this.#init.now() }
-    // A failed restore may have left this marker.
-    removeFile(attemptDirectory + GIVEN_UP_MARKER)
+  async #move(state: ReplacedState): Promise<boolean> {
+    const { object, version, kind, attemptDirectory } = state
+    // An operator may have discarded the data of a removed service.
+    if (!existsSync(attemptDirectory)) return true
     try {
-      await Promise.all([
-        writeFile(attemptDirectory + MARKER, String(version), { flush: true }),
-        writeFile(attemptDirectory + REPLACEMENT, JSON.stringify(replacement), { flush: true })
-      ])
-      await syncOne(dirname(attemptDirectory))
+      const path = await setAside(this.#init.data, state)
+      this.#init.log(`the state that was ${kind} is kept`, { object, version, path })
+      return true
     } catch (error) {
-      // A full disk has no room for the state either.
-      if (!lacksSpace(error)) throw error
+      this.#report(`${attemptDirectory} stays in place, because it could not be moved among the earlier states`, error)
+      return false
     }
   }
 
-  /** Marks the state that a restore is about to replace. Without a durable marker, the restore must not go on. */
-  async markGivenUp(attemptDirectory: string, version: number): Promise<void> {
-    await writeFile(attemptDirectory + GIVEN_UP_MARKER, String(version), { flush: true })
-    await syncOne(dirname(attemptDirectory))
-  }
-
-  /** Returns the directory of a kept state, whether or not it exists. */
-  pathOf(object: string, name: string): string {
-    return pathOfKept(this.#init.data, object, name)
-  }
-
-  /** Removes the mark. If a crash brings the mark back, the state is merely kept without need. */
-  unmark(attemptDirectory: string): void {
-    removeFile(`${attemptDirectory}${MARKER}`)
-  }
-
-  /** Returns what `keepIfMarked` would do with a state. */
-  readMark(attemptDirectory: string): 'given up' | 'kept' | undefined {
-    if (readMarker(attemptDirectory + GIVEN_UP_MARKER) !== undefined) return 'given up'
-    return readMarker(attemptDirectory + MARKER) === undefined ? undefined : 'kept'
-  }
-
-  /** Sets aside a state that a committed version has replaced, if the state was marked. */
-  async keepIfMarked(object: string, attemptDirectory: string): Promise<void> {
-    const { now, log } = this.#init
-    const givenUp = readMarker(attemptDirectory + GIVEN_UP_MARKER)
-    if (givenUp !== undefined) {
-      const path = this.pathOf(object, `version-${givenUp}-given-up-${Math.ceil(now() / 1000)}`)
-      if (await this.#setAside(attemptDirectory, path))
-        log('the state that was given up is kept until an operator discards it', { object, version: givenUp, path })
-      return
-    }
-    const version = readMarker(attemptDirectory + MARKER)
-    if (version === undefined) return
-    const path = this.pathOf(object, `version-${version}-until-${Math.ceil((now() + KEEP_MS) / 1000)}`)
-    try {
-      const replacement = readReplacement(attemptDirectory)
-      makeDirectories(dirname(path), 0o700)
-      if (replacement !== undefined) await writeFile(path + REPLACEMENT, JSON.stringify(replacement), { flush: true })
-      if (await this.#setAside(attemptDirectory, path))
-        log('the state from before the migration is kept for a day', { object, version, path })
-    } catch (error) {
-      if (!lacksSpace(error)) throw error
-    }
-  }
-
-  /** Returns false if the state is gone. */
-  async #setAside(attemptDirectory: string, path: string): Promise<boolean> {
-    const { data } = this.#init
-    await Promise.all([packagesIn(attemptDirectory), join(attemptDirectory, INPUT)].map(removeTree))
-    makeDirectories(dirname(path), 0o700)
-    if (!moveDirectory(attemptDirectory, path)) return false
-    for (const directory of [previousIn(data), data]) await syncOne(directory)
-    return true
-  }
-
-  /** Deletes the states that have expired or whose space is needed, and publishes the rest. */
-  sweep(): Promise<void> {
-    return this.#inTurn(() => this.#sweep())
+  /** Lets the states share their files, and deletes those that have expired, exceed the limit or take needed space. It never rejects. */
+  async sweep(): Promise<void> {
+    await this.#inTurn(async () => {
+      await this.#tidy()
+      for (const object of this.#objects) await this.#enforceLimit(object)
+      await this.#measureEvictable()
+      const sizes = this.#listEvictable().map(({ path }) => this.#knownOf(path).bytes ?? 0)
+      // The next upgrade needs room for two copies. No state is given up for that unless the room can be had.
+      const wantedBytes = 2 * Math.max(0, ...sizes) + RESERVE_BYTES
+      if (this.#states.length > 0) await this.#removeSpareCode(wantedBytes)
+      await this.#evictUntil(this.#isInReach(wantedBytes) ? wantedBytes : RESERVE_BYTES)
+    })
   }
 
   /** The space that `makeRoom` could free, in bytes. */
   get evictableBytes(): number {
-    return this.#listEvictable().reduce((sum, state) => sum + this.#sizeOf(state), 0)
+    return this.#evictable.bytes
   }
 
   /**
-   * Deletes spare code, and then the oldest states, for work that has run out of space. Resolves with whether that may have helped, and never rejects.
+   * Deletes spare code, and then states, for work that has run out of space. Resolves with whether that may have helped, and never rejects.
    * @param neededBytes the free space that the work needs. If that is out of reach, all states stay. If it is unknown, one goes.
    */
   async makeRoom(neededBytes = 0): Promise<boolean> {
-    const before = this.#evictions
-    let isCodeEnough = false
-    await this.#inTurn(async () => {
-      await this.#sweep()
-      // Asking for one byte more than is free removes a bundle even if `neededBytes` is unknown.
-      const hasRemovedCode = await this.#removeSpareCode(Math.max(neededBytes, this.#freeBytes() + 1))
-      isCodeEnough = hasRemovedCode && this.#freeBytes() >= neededBytes
-      if (isCodeEnough) return
-      // Some file systems report freed space only later, so the sizes are added up.
-      let missingBytes = neededBytes - this.#freeBytes()
-      if (missingBytes > this.evictableBytes) return
-      for (const state of this.#listEvictable()) {
-        if (missingBytes <= 0 && this.#evictions > before) break
-        missingBytes -= this.#sizeOf(state)
-        await this.#evict(state)
-      }
-      this.#publish()
+    const freeBefore = this.#freeBytes()
+    return await this.#inTurn(async () => {
+      await this.#tidy()
+      if (freeBefore < neededBytes && neededBytes <= this.#freeBytes()) return true
+      // Asking for one byte more than is free removes something even if `neededBytes` is unknown.
+      const wantedBytes = (): number => Math.max(neededBytes, this.#freeBytes() + 1)
+      if ((await this.#removeSpareCode(wantedBytes())) && this.#freeBytes() >= neededBytes) return true
+      await this.#measureEvictable()
+      return this.#isInReach(neededBytes) && (await this.#evictUntil(wantedBytes()))
     })
-    return isCodeEnough || this.#evictions > before
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#turns
+    this.#endSweeps?.()
+  }
+
+  async #inTurn(work: () => Promise<unknown>): Promise<boolean> {
+    const turn = this.#turns
+      .then(() => (this.#isClosed ? undefined : work()))
+      .catch((error) => this.#report('the earlier states could not be tidied', error))
+    this.#turns = turn
+    return (await turn) === true
+  }
+
+  /** Frees the space that can be had without deleting a state early. */
+  async #tidy(): Promise<void> {
+    for (const [path, state] of this.#unmoved) if (await this.#move(state)) this.#unmoved.delete(path)
+    this.#refresh()
+    await removeDiscarded(this.#init.data, () => this.#isClosed)
+    for (const state of this.#states) this.#knownOf(state.path).bytes ??= await sizeOf(state.path)
+    this.#refresh()
+    for (const state of this.#states.filter(({ kind }) => kind === 'replaced'))
+      if (this.#ledger.keptMs(state) >= this.#init.keepMsOf(state)) await this.#delete(state, 'expired')
+    for (const state of this.#states) await this.#share(state)
+    const latest = this.#objects.flatMap((object) => this.#listLatest(object))
+    this.#older = new Set(this.#states.map(({ path }) => path).filter((path) => !latest.includes(path)))
+  }
+
+  /** A state that clients may have seen is left out, because it may still be copied into its place. */
+  async #share(state: EarlierState): Promise<void> {
+    const known = this.#knownOf(state.path)
+    const related = this.#states.filter(({ object, kind }) => object === state.object && kind !== 'seen')
+    if (known.isShared === true || !related.includes(state) || related.length === 1) return
+    const mustStop = (): boolean => this.#isClosed || related.some((one) => this.#isHeld(one))
+    const others = related.filter((one) => one !== state).map(({ path }) => path)
+    const { shareFiles } = await import('../../../base/files/shared-files.ts')
+    const spare = join(dirname(state.path), `${DISCARDED}link`)
+    known.isShared = await shareFiles(state.path, { others, spare, mustStop }).catch((error) => {
+      this.#report(`${state.path} could not share all of its unchanged files`, error)
+      return true
+    })
+  }
+
+  async #enforceLimit(object: string): Promise<void> {
+    while (this.#listReplaced(object).length > MAX_STATES) {
+      const candidates = this.#listEvictable().filter((one) => one.object === object && !this.#isLatest(one))
+      const chosen = await this.#chooseLeastMissed(candidates)
+      if (chosen === undefined || !(await this.#delete(chosen, 'limit'))) return
+    }
+  }
+
+  /** Resolves with whether it has deleted any state. */
+  async #evictUntil(neededBytes: number): Promise<boolean> {
+    let hasDeleted = false
+    // Some file systems report freed space only later, so the sizes are added up too.
+    const reachableBytes = this.#freeBytes() + this.evictableBytes
+    while (Math.max(this.#freeBytes(), reachableBytes - this.evictableBytes) < neededBytes) {
+      const evictable = this.#listEvictable()
+      const chosen = (await this.#chooseLeastMissed(evictable.filter((one) => !this.#isLatest(one)))) ?? evictable[0]
+      if (chosen === undefined || !(await this.#delete(chosen, 'space'))) break
+      hasDeleted = true
+      await this.#measureEvictable()
+    }
+    return hasDeleted
+  }
+
+  /** Returns the state whose successor lacks the least of it, because the only intact state may be older than the damaged ones. */
+  async #chooseLeastMissed(candidates: readonly EarlierState[]): Promise<EarlierState | undefined> {
+    let chosen = candidates[0]
+    let least = Number.POSITIVE_INFINITY
+    for (const state of candidates.length > 1 ? candidates : []) {
+      if (least === 0 || this.#isClosed) break
+      const lack = await this.#weigh(state)
+      if (lack >= least) continue
+      chosen = state
+      least = lack
+    }
+    return chosen
+  }
+
+  /** A state that cannot be compared may have anything that its successor lacks. */
+  async #weigh({ object, path }: EarlierState): Promise<number> {
+    const known = this.#knownOf(path)
+    const paths = this.#listReplaced(object).map((one) => one.path)
+    const successor = paths[paths.indexOf(path) + 1]
+    if (successor === undefined) return Number.POSITIVE_INFINITY
+    try {
+      if (known.weighed?.successor !== successor)
+        known.weighed = { successor, lack: await this.#init.weighLack(path, successor) }
+      return known.weighed.lack
+    } catch (error) {
+      if (!this.#isClosed) this.#report(`${path} could not be compared with its successor`, error)
+      return Number.POSITIVE_INFINITY
+    }
+  }
+
+  /** Resolves with false if the state stays. An order or a problem may have arrived while the states were being weighed. */
+  async #delete(state: EarlierState, cause: DeletionCause): Promise<boolean> {
+    const { object, version, path } = state
+    if (this.#isClosed || this.#isNeeded(state)) return false
+    discardState(state)
+    if (existsSync(path)) throw new Error(`${path} could not be renamed`)
+    this.#ledger.noteDeletion(keyOf(state), cause)
+    this.#init.log('an earlier state was deleted', { object, version, cause })
+    this.#refresh()
+    await removeDiscarded(this.#init.data, () => cause === 'space' || this.#isClosed, object)
+    return true
+  }
+
+  get #objects(): string[] {
+    return [...new Set(this.#states.map(({ object }) => object))]
+  }
+
+  #listReplaced(object: string): EarlierState[] {
+    return this.#states.filter((one) => one.object === object && one.kind === 'replaced')
+  }
+
+  #listLatest(object: string): string[] {
+    const states = this.#states.filter((one) => one.object === object)
+    const restorable = this.#init.listRestorable(object).map((version) => findStateBefore(states, version))
+    return [this.#listReplaced(object).at(-1), ...restorable].flatMap((one) => one?.path ?? [])
+  }
+
+  /** A state that has come since the last look is the newest one. */
+  #isLatest({ path }: EarlierState): boolean {
+    return !this.#older.has(path)
+  }
+
+  #isHeld(state: EarlierState): boolean {
+    return this.#holds.values().some(({ path }) => path === state.path)
+  }
+
+  #isNeeded(state: EarlierState): boolean {
+    return this.#isHeld(state) || this.#init.isOrdered(state) || this.#protections.some((isNamed) => isNamed(state))
+  }
+
+  /** Lists the states that a short disk may take, oldest first. */
+  #listEvictable(): EarlierState[] {
+    const unneeded = this.#states.filter((one) => one.kind === 'replaced' && !this.#isNeeded(one))
+    return unneeded.filter((one) => this.#ledger.keptMs(one) >= DAY_MS || !this.#isLatest(one))
+  }
+
+  /** A file that is shared with a state that stays frees no space. */
+  async #measureEvictable(): Promise<void> {
+    const evictable = this.#listEvictable().map(({ path }) => path)
+    const staying = this.#states.map(({ path }) => path).filter((path) => !evictable.includes(path))
+    const of = JSON.stringify([evictable, staying, [...this.#known.values()].map(({ isShared }) => isShared)])
+    if (of === this.#evictable.of) return
+    const counted = new Set<string>()
+    let bytes = 0
+    for (const path of evictable.length > 0 ? staying : []) await sizeOf(path, undefined, undefined, counted)
+    for (const path of evictable) bytes += await sizeOf(path, undefined, undefined, counted)
+    this.#evictable = { of, bytes }
+  }
+
+  #isInReach(neededBytes: number): boolean {
+    return neededBytes <= this.#freeBytes() + this.evictableBytes
   }
 
   /** Deletes the code of old releases, which goes before any data because git has it too (SPEC B13). Resolves with whether it deleted any. */
   async #removeSpareCode(neededBytes: number): Promise<boolean> {
     let hasRemoved = false
-    while (this.#freeBytes() < neededBytes && (await this.#init.removeSpareCode?.()) === true) hasRemoved = true
+    while (this.#freeBytes() < neededBytes && (await this.#init.removeSpareCode())) hasRemoved = true
     return hasRemoved
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    this.#sweeping = this.#sweeping
-      .then(() => (this.#isClosed ? undefined : work()))
-      .catch((error) => this.#init.log('a kept state could not be deleted', { reason: errorMessage(error) }))
-    return this.#sweeping
+  /** Reads the states from the disk, and stores and publishes what has changed. */
+  #refresh(): void {
+    const states = this.#ledger.update(listEarlierStates(this.#init.data))
+    const { deletions } = this.#ledger
+    this.#states = states
+    for (const path of this.#known.keys()) if (!states.some((one) => one.path === path)) this.#known.delete(path)
+    this.#try('the ledger of the earlier states could not be written', () => this.#ledger.store())
+    const measured = states.map((one) => ({ ...one, bytes: this.#knownOf(one.path).bytes }))
+    const published = JSON.stringify([measured, deletions])
+    if (published !== this.#published) this.#init.publish(measured, [...deletions])
+    this.#published = published
+    const hasWork = !this.#isClosed && states.length + deletions.length + this.#unmoved.size > 0
+    if (!hasWork) this.#endSweeps?.()
+    this.#endSweeps = hasWork ? (this.#endSweeps ?? repeatWithoutOverlap(SWEEP_MS, () => this.sweep())) : undefined
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true
-    await this.#sweeping
-    this.#endSweeps?.()
-  }
-
-  async #sweep(): Promise<void> {
-    const { data, now } = this.#init
-    for (const object of namesIn(previousIn(data)))
-      for (const name of namesIn(join(previousIn(data), object)))
-        if (name.startsWith(DISCARDED)) await removeTree(join(previousIn(data), object, name))
-    const tracked = new Map<string, Tracked>()
-    const kept: PreviousState[] = []
-    for (const state of listPreviousStates(data)) {
-      const { path } = state
-      const known = this.#tracked.get(path) ?? (await this.#track(state))
-      const keptMs = this.#monotonicNow() - known.since
-      if (keptMs >= KEEP_MS && !this.#isNeeded(state)) await this.#discard(state, 'it was kept for a day')
-      else {
-        if (keptMs - known.storedMs >= PRECISION_MS) await storeCount(path, known, keptMs)
-        const untilMs = now() + KEEP_MS - keptMs
-        if (Math.abs(untilMs - 1000 * known.until) > PRECISION_MS) known.until = Math.ceil(untilMs / 1000)
-        tracked.set(path, known)
-        kept.push({ ...state, until: known.until })
-      }
-    }
-    this.#tracked = tracked
-    this.#kept = kept
-    const evictable = this.#listEvictable()
-    await this.#removeSpareCode(2 * Math.max(0, ...evictable.map((one) => this.#sizeOf(one))) + RESERVE_BYTES)
-    for (const [at, state] of evictable.entries()) {
-      const largestBytes = Math.max(...evictable.slice(at).map((one) => this.#sizeOf(one)))
-      if (this.#freeBytes() >= 2 * largestBytes + RESERVE_BYTES) break
-      await this.#evict(state)
-    }
-    this.#publish()
-  }
-
-  /** Lists the states that may make way, oldest first. Versions give the order within an object, because the clock may have jumped. */
-  #listEvictable(): PreviousState[] {
-    const byVersion = this.#kept.toSorted((a, b) => a.version - b.version)
-    const queues = Map.groupBy(byVersion, ({ object }) => object)
-    const wanted = new Set([...queues.keys()].flatMap((object) => this.#listWanted(object)))
-    return this.#kept
-      .flatMap(({ object }) => {
-        const queue = queues.get(object)!
-        const state = queue.shift()!
-        const isNewest = queue.length === 0
-        return isNewest || this.#isNeeded(state) ? [] : [state]
-      })
-      .filter(({ path }) => !wanted.has(path))
-  }
-
-  #listWanted(object: string): string[] {
-    const { data, listRestorable } = this.#init
-    return (listRestorable?.(object) ?? []).flatMap((version) => findStateBefore(data, object, version)?.path ?? [])
-  }
-
-  async #evict(state: PreviousState): Promise<void> {
-    // An order may have arrived while an older state was being deleted.
-    if (this.#isNeeded(state)) return
-    await this.#discard(state, 'the disk has too little free space')
-    this.#kept = this.#kept.filter((one) => one !== state)
-    this.#evictions += 1
-    await writeFile(`${state.path}.evicted`, '')
-  }
-
-  async #discard(state: PreviousState, reason: string): Promise<void> {
-    const { object, version } = state
-    await discardPreviousState(state)
-    this.#init.log('the state from before a migration was deleted', { object, version, reason })
-  }
-
-  #sizeOf({ path }: PreviousState): number {
-    return this.#tracked.get(path)!.bytes
+  #knownOf(path: string): Findings {
+    return this.#known.getOrInsert(path, {})
   }
 
   #freeBytes(): number {
     return this.#init.freeBytes?.() ?? freeBytes(this.#init.data)
   }
 
-  #publish(): void {
-    const { data, now, publish } = this.#init
-    const givenUp = listGivenUpStates(data)
-    const hasStates = this.#kept.length + givenUp.length > 0
-    const { evicted = [], outdated = [] } = Object.groupBy(listNamed(data, EVICTED), ({ until }) =>
-      hasStates && now() < 1000 * until ? 'evicted' : 'outdated'
-    )
-    for (const { path } of outdated) removeFile(path)
-    if (hasStates || this.#hasPublished) publish(this.#kept, givenUp, evicted)
-    this.#hasPublished = hasStates
-    if (hasStates) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
-    else {
-      this.#endSweeps?.()
-      this.#endSweeps = undefined
+  #try(failure: string, work: () => void): void {
+    try {
+      work()
+    } catch (error) {
+      this.#report(failure, error)
     }
   }
 
-  async #track({ path, until }: PreviousState): Promise<Tracked> {
-    const text = unlessCode(() => readFileSync(path + COUNT, 'latin1'), '', 'ENOENT')
-    const storedMs = /^\d+$/.test(text) ? Number(text) : 0
-    return { bytes: await sizeOf(path), since: this.#monotonicNow() - storedMs, storedMs, until }
+  #report(failure: string, error: unknown): void {
+    const reason = errorMessage(error)
+    if (!this.#failures.has(failure)) this.#init.log(failure, { reason })
+    this.#failures.add(failure)
   }
-
-  #monotonicNow(): number {
-    return this.#init.monotonicNow?.() ?? performance.now()
-  }
-}
-
-function readMarker(marker: string): number | undefined {
-  const version = Number(unlessCode(() => readFileSync(marker, 'utf8'), '', 'ENOENT'))
-  return version > 0 ? version : undefined
-}
-
-async function storeCount(path: string, tracked: Tracked, keptMs: number): Promise<void> {
-  tracked.storedMs = Math.floor(keptMs)
-  // An operator may have just deleted the state.
-  if (!existsSync(path)) return
-  // A count that is lost only keeps the state longer.
-  await writeFile(path + COUNT, String(tracked.storedMs)).catch(onCode(undefined, 'ENOENT', 'ENOSPC', 'EDQUOT'))
 }

@@ -73,11 +73,11 @@ export interface UpgradeAttemptInit {
   progress(fraction: number): void
   /** Resolves with true if a bundle has been found damaged since a `performance.now` time. */
   repairCode?(since: number): Promise<boolean | undefined>
-  /** Resolves with true if kept states have made way. */
+  /** Resolves with true if earlier states have made way. */
   makeRoom?(neededBytes: number): Promise<boolean | undefined>
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
   copyLost(): void
-  /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
+  /** Called when the old state is about to be read for the last time. The commit waits for the returned promise. */
   beforeMigration?(from: OldState): Promise<unknown> | undefined
   /** Called when the new state is complete and the object is about to start on it. The commit waits for the returned promise. */
   beforeStart?(): Promise<unknown> | undefined
@@ -312,12 +312,11 @@ export class UpgradeAttempt {
     this.#endCopy()
     // The transform function has not written anything yet, so it is not to blame if the disk is full.
     const warm = () => this.#init.warmTransform(from).catch(namingFullDisk)
-    const { isHandWritten = false } = await this.#driver.warmTransform(warm)
-    const [, outcome] = await Promise.all([
-      isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
+    await Promise.all([
+      this.#init.beforeMigration?.(from)?.catch(namingFullDisk),
       this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', trial)
     ])
-    await extension?.afterTransform?.(from, outcome)
+    await extension?.afterTransform?.(from)
   }
 
   async prove(versions: Versions): Promise<void> {

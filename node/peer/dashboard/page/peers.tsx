@@ -1,6 +1,7 @@
 /** The table of peers, with the reasons why they wait. Peers with problems come first. */
 import { useState } from 'preact/hooks'
 import { listClientAddresses } from '../../status/report/client-addresses.ts'
+import { describeStatesOf } from '../../status/report/earlier-state-status.ts'
 import { describeWorker, listWorkers, nameOf } from '../../status/report/peer-status.ts'
 import type { Status } from '../../status/report/status.ts'
 import { figureOf } from '../../status/rollout/rollout-activity.ts'
@@ -107,6 +108,7 @@ function Details({ status, row, columns }: { status: Status; row: Row; columns: 
   const { peer, object, served, remedy, phase, reason } = row
   const listeners = listClientAddresses(peer, status).filter((one) => one.object === object)
   const labels = Object.entries(peer.labels).map((one) => one.join('='))
+  const states = describeStatesOf(peer, object)
   return (
     <tr class="details">
       <td colSpan={columns}>
@@ -123,6 +125,16 @@ function Details({ status, row, columns }: { status: Status; row: Row; columns: 
           <dd>
             version {peer.head.version} ({shortHash(peer.head.hash)})
           </dd>
+          {states.length > 0 && (
+            <>
+              <dt>Earlier states</dt>
+              <dd>
+                {states.map((state, at) => (
+                  <div key={at}>{state}</div>
+                ))}
+              </dd>
+            </>
+          )}
           {labels.length > 0 && (
             <>
               <dt>Labels</dt>

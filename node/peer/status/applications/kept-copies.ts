@@ -1,12 +1,11 @@
 /** What a peer tells an operator who considers a return to its kept data (SPEC L31). It has names and counts, but no users' data. */
 
 import { z } from 'zod'
-import { formatSome } from '../../../../src/format.ts'
 import { KEPT_COPY, peerIdSchema, versionSchema } from '../../../../src/names.ts'
 import { formatOption, option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
-import { formatTime } from '../../../../src/schedule/duration.ts'
 import { listChangesAfter, NO_MIGRATIONS } from '../../../../src/upgrade/application/migration-history.ts'
 import { offerDiscard } from '../remedies/peer-remedies.ts'
+import { describeStatesOf } from '../report/earlier-state-status.ts'
 import { isGone, nameOf } from '../report/peer-status.ts'
 import type { PeerStatus, Status } from '../report/status.ts'
 
@@ -45,12 +44,13 @@ export type KeptData = z.infer<typeof keptDataSchema>
 
 /** Whether a host keeps the data to which it would return with a version. One that has skipped that version has an older copy. */
 export function keepsDataOf(
-  { previousStates = [], migrations }: PeerStatus,
+  { previousStates = [], givenUpStates = [], migrations }: PeerStatus,
   object: string,
   restored: number
 ): boolean {
   const skipping = listChangesAfter(migrations?.[object] ?? NO_MIGRATIONS, restored).filter(([from]) => from < restored)
   const fitting = [restored, ...skipping.map(([from]) => from)]
+  if (givenUpStates.some((one) => one.object === object && one.version === restored)) return true
   return previousStates.some((one) => one.object === object && fitting.includes(one.version))
 }
 
@@ -63,30 +63,22 @@ export const passWithCurrentData = (rollback: number): RemedyOption =>
     step('let the waiting hosts go on', upstart`approve ${rollback}`)
   )
 
-/** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
-export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {
-  const kept = peers.flatMap((peer) =>
-    isGone(peer) ? [] : (peer.previousStates ?? []).map((one) => ({ peer, ...one }))
-  )
-  return [...Map.groupBy(kept, ({ object, version }) => `${object} ${version}`).values()].map((states) => {
-    const { object, version } = states[0]!
-    const hosts = formatSome(states.map(({ peer }) => nameOf(peer)))
-    const until = formatTime(1000 * Math.min(...states.map((one) => one.until)))
-    const ids = states.map(({ peer }) => peer.peer)
-    const discard = formatOption(offerDiscard({ peers }, ids, object, 'earlier'))
-    return `the state of ${object} at version ${version} is kept on ${hosts} until ${until}; ${discard}`
-  })
-}
+const DISCARDS = { previousStates: 'earlier', givenUpStates: 'given up', seenStates: 'seen' } as const
 
-export function describeGivenUpStates({ peers }: Pick<Status, 'peers'>): string[] {
-  return peers
-    .filter((peer) => !isGone(peer))
-    .flatMap((peer) =>
-      (peer.givenUpStates ?? []).map(({ object, version }) => {
-        const discard = formatOption(offerDiscard({ peers }, [peer.peer], object, 'given up'))
-        return `${nameOf(peer)} keeps the data of ${object} that was given up at version ${version}; ${discard}`
-      })
-    )
+/** Lists the earlier states of each service on each host, and says how to delete them. */
+export function describeEarlierStates({ peers }: Pick<Status, 'peers'>): string[] {
+  const fields = Object.keys(DISCARDS) as (keyof typeof DISCARDS)[]
+  const present = peers.filter((peer) => !isGone(peer))
+  const objects = present.flatMap((peer) => fields.flatMap((field) => peer[field] ?? [])).map(({ object }) => object)
+  return [...new Set(objects)].flatMap((object) => [
+    ...present.flatMap((peer) =>
+      describeStatesOf(peer, object).map((state) => `${nameOf(peer)} keeps the state of ${object} at ${state}`)
+    ),
+    ...fields.flatMap((field) => {
+      const ids = present.filter((peer) => peer[field]?.some((one) => one.object === object)).map(({ peer }) => peer)
+      return ids.length === 0 ? [] : [formatOption(offerDiscard({ peers }, ids, object, DISCARDS[field]))]
+    })
+  ])
 }
 
 /**

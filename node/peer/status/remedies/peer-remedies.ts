@@ -51,12 +51,13 @@ export function offerDiscard(
   status: Peers,
   [first, ...others]: readonly string[],
   object: string,
-  data: 'earlier' | 'given up' | 'all'
+  data: 'earlier' | 'given up' | 'seen' | 'all'
 ): RemedyOption {
-  const flags = data === 'given up' ? ['--given-up'] : []
+  const flags = { earlier: [], 'given up': ['--given-up'], seen: ['--seen'], all: [] }[data]
   const text = {
     earlier: 'delete the earlier data',
     'given up': 'delete the data that was given up',
+    seen: 'delete the data that clients may have seen',
     all: 'delete its data'
   }[data]
   const place = first === undefined ? ITS_HOST : hostOf(status, first)

@@ -53,7 +53,7 @@ export interface FleetEvent {
   at: string
   /**
    * A problem `began`, `worsened` or `ended`. A process `crashed`. A roll-out was `completed`, `aborted` or `replaced`. A peer
-   * took a `turn`, ran a `task`, or was `restarted`, `rebooted` or `updated`.
+   * took a `turn`, ran a `task`, or was `restarted`, `rebooted` or `updated`. An earlier state was `deleted`.
    */
   event:
     | 'began'
@@ -68,9 +68,10 @@ export interface FleetEvent {
     | 'restarted'
     | 'rebooted'
     | 'updated'
+    | 'deleted'
   /** Identifies the problem or the roll-out. It is the same at every peer. */
   id: string
-  /** The kind of the problem, the purpose of the turn, or `crash`, `rollout`, `task` or `peer`. */
+  /** The kind of the problem, the purpose of the turn, or `crash`, `rollout`, `task`, `state` or `peer`. */
   kind: string
   /** The worst severity that the problem has had so far, or null if the event is not about a problem. */
   severity: 'bad' | 'poor' | 'asks' | null

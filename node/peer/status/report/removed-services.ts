@@ -35,6 +35,7 @@ export function withoutRemoved(status: Status, { removed, log }: PeerQueries): S
     ...(one.faults && { faults: one.faults.filter(({ fields = {} }) => isKept(fields)) }),
     // The advice to free such a state would delete all data of a removed service.
     ...(one.previousStates && { previousStates: one.previousStates.filter(isKept) }),
+    ...(one.seenStates && { seenStates: one.seenStates.filter(isKept) }),
     ...(one.evictedStates && { evictedStates: one.evictedStates.filter(isKept) }),
     ...(one.ports && { ports: one.ports.filter(isKept) }),
     ...(one.listeners && {

@@ -49,6 +49,7 @@ import { abridgeChain } from './abridged-log.ts'
 import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { NO_CONCLUSIONS, withConclusions } from './conclusions.ts'
+import { readEarlierStates } from './earlier-state-status.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
 import { withStuckMigrations } from './logged-standing.ts'
@@ -508,7 +509,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     ...listLacks(annex),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),
-    ...listKeptStates(annex),
+    ...readEarlierStates(annex),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),
@@ -538,12 +539,6 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
 const listLacks = ({ isUnconfined, lacksPostgres }: ReturnType<PeerQueries['annexOf']>) => ({
   ...(isUnconfined && { isUnconfined }),
   ...(lacksPostgres && { lacksPostgres })
-})
-
-const listKeptStates = ({ previousStates, givenUpStates, evictedStates }: ReturnType<PeerQueries['annexOf']>) => ({
-  ...(previousStates && { previousStates: [...previousStates] }),
-  ...(givenUpStates && { givenUpStates: [...givenUpStates] }),
-  ...(evictedStates && { evictedStates: [...evictedStates] })
 })
 
 const isMissedByCore = (peer: PeerQueries, other: string): boolean =>

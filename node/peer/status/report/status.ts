@@ -1,6 +1,7 @@
 /** The types of the JSON status that a peer reports about itself and about every peer that it knows. */
 
 import type {
+  DeletionCause,
   Fault,
   FinishStep,
   ObjectHealth,
@@ -90,6 +91,15 @@ export interface ObjectStatus extends ObjectRecord {
   unavailableAt: readonly number[]
   /** The number of calls that upgrades have aborted since the peer started, because they exceeded the drain timeout. */
   cutCalls: number
+}
+
+/** An earlier state of a service on one host. */
+export interface EarlierStateStatus {
+  object: string
+  /** The version that wrote the state. */
+  version: number
+  /** The size, including the files that it shares with other earlier states. It is omitted if it is not known yet. */
+  bytes?: number
 }
 
 export interface PeerStatus {
@@ -223,13 +233,17 @@ export interface PeerStatus {
   patch?: PatchReport
   /** For a few objects, the recent patch that has not restarted them. */
   untriedPatches?: Readonly<Record<string, UntriedPatch>>
-  /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
-  previousStates?: ReportedPreviousState[]
+  /** The states that upgrades, rollbacks and recoveries have replaced, and that the peer still keeps. Omitted if there are none. */
+  previousStates?: (ReportedPreviousState & EarlierStateStatus)[]
   /** For each application, its latest releases on this peer, as pairs of versions, by whether `migrate` has changed the data. */
   migrations?: Record<string, MigrationReport>
   /** The states that `upstart undo --restore-data` has given up. They stay until `upstart discard --given-up` deletes them. */
-  givenUpStates?: Omit<ReportedPreviousState, 'until'>[]
-  /** The latest states that the peer has deleted before their day had ended, because it needed their space. */
+  givenUpStates?: EarlierStateStatus[]
+  /** The states of failed or replaced versions that may have writes which the running version lacks. They stay until an operator deletes them. */
+  seenStates?: EarlierStateStatus[]
+  /** The earlier states that were deleted within the last day, oldest first. `at` is in Unix milliseconds. */
+  deletedStates?: { object: string; version: number; cause: DeletionCause; at: number }[]
+  /** The states that the peer has deleted within the last day, because it needed their space. */
   evictedStates?: Omit<ReportedPreviousState, 'until'>[]
   /** When the peer's last good backup was made, or null if it reports none. */
   lastBackupAt: string | null

@@ -7,7 +7,7 @@ import type { Running } from '../../../peer/daemon/calls/object-service.ts'
 import type { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
 import type { AttemptExtension, BegunAttempt, OldState } from '../../../peer/daemon/objects/extension.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
-import type { Outward, TransformPlan, TransformProcess } from '../../../peer/process-protocol/host.ts'
+import type { Outward, TransformPlan } from '../../../peer/process-protocol/host.ts'
 import { AttemptTrial } from './attempt-trial.ts'
 import { Restore } from './restore.ts'
 
@@ -21,10 +21,7 @@ export interface ApplicationAttemptInit extends ObjectSite {
   isRevertNeedless(object: string, from: number, to: number): boolean
 }
 
-/**
- * Belongs to one attempt of any object. Whether the attempt restores kept data is settled when it begins. The peer may delete the old
- * state after the commit only if the application has no data, because the new version may change that at any time (SPEC Y31).
- */
+/** Belongs to one attempt of any object. Whether the attempt restores kept data is settled when it begins. */
 export class ApplicationAttempt implements AttemptExtension {
   readonly #init: ApplicationAttemptInit
   readonly #attempt: BegunAttempt
@@ -96,10 +93,7 @@ export class ApplicationAttempt implements AttemptExtension {
     return await this.#trial.beforeTransform()
   }
 
-  async afterTransform(from: OldState, outcome: TransformProcess['outcome']): Promise<void> {
-    const { previous, directories } = this.#init
-    const hasNoData = outcome?.isStateless === true && !outcome.isDataChanged
-    if (hasNoData) previous?.unmark(directories.pathOf(this.#attempt.object, from.attempt))
+  async afterTransform(from: OldState): Promise<void> {
     await this.#restore?.complete(from)
   }
 }

@@ -3,9 +3,9 @@
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { Monitors } from '../../../peer/daemon/monitors.ts'
 import { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
+import type { EarlierState } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { ObjectExtension } from '../../../peer/daemon/objects/extension.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
-import type { PreviousState } from '../../../peer/daemon/objects/state-retention.ts'
 import type { ApplicationRequests, FindAsset } from '../../../peer/daemon/platform-requests.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
@@ -116,7 +116,7 @@ export class Applications implements ApplicationRequests {
     return this.#stateUsers.withTasks(object, this.#extension.workersOf(object))
   }
 
-  isOrdered(state: PreviousState): boolean {
+  isOrdered(state: EarlierState): boolean {
     return isOrdered(this.#below.core, state)
   }
 

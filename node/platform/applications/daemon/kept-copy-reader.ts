@@ -1,11 +1,11 @@
 /** Tells an operator what a return to kept data would give up (SPEC L31). A sandboxed process reads the states, because hosted code has written them. */
-import { basename, extname, join } from 'node:path'
+import { extname, join } from 'node:path'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { exactDuration } from '../../../../src/schedule/duration.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
 import type { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
-import { findStateBefore } from '../../../peer/daemon/objects/state-retention.ts'
+import { findStateBefore, listEarlierStates, nameInOrder } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { Resources } from '../../../peer/daemon/resources.ts'
 import type { RunningCore } from '../../../peer/daemon/running-core.ts'
 import { within } from '../../../peer/process-protocol/deadlines.ts'
@@ -31,13 +31,13 @@ export class KeptCopyReader {
   async describe(object: string, version: number): Promise<KeptData | null> {
     const { options, core } = this.#below
     const current = core.objects.get(object)?.state.current
-    const state = findStateBefore(options.data, object, version)
+    const state = findStateBefore(listEarlierStates(options.data, object), version)
     if (state === undefined || current == null || current.version <= version) return null
     const found = await this.#compareOnce(object, state.path, current.attempt)
     const changes = found?.slice(0, MAX_CHANGES).map((one) => ({ ...one, name: toPrintable(one.name) })) ?? null
     return {
       peer: core.id,
-      copy: basename(state.path),
+      copy: nameInOrder(state),
       version: state.version,
       since: new Date(state.stoppedAt).toISOString(),
       changes,

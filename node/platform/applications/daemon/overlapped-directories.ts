@@ -31,7 +31,7 @@ interface Marker {
 }
 
 type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> &
-  Pick<AttemptDirectoriesInit, 'kept'> & { stateUsers: Pick<StateUsers, 'untilUnused'> }
+  Pick<AttemptDirectoriesInit, 'kept' | 'previous'> & { stateUsers: Pick<StateUsers, 'untilUnused'> }
 
 export class OverlappedDirectories {
   readonly #init: OverlappedInit
@@ -129,6 +129,7 @@ export class OverlappedDirectories {
       const path = await this.#init.kept?.keepReplaced(object, attemptDirectory, version, attempt)
       const text = `version ${version} has written ${formatSome(unsaved)} while it was being replaced`
       this.#init.outward(object).log(text, { 'kept in': path })
+      void this.#init.previous?.sweep()
     }
     this.unmark(object, attempt)
     await this.#directories.reclaimCode(object, attemptDirectory)

@@ -1,12 +1,11 @@
 /** Tells the daemon which kept states the operator has ordered this peer to restore (SPEC L31). */
-import { basename } from 'node:path'
 import type { PeerQueries } from '../../../../src/overlay/peer-queries.ts'
 import { chooseData, type DataChoice, UNCOVERED } from '../../../../src/overlay/rollout/applications/restores.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import type { Bundles } from '../../../peer/bundles/bundles.ts'
 import { RECORD_FILE, readRollbackFacts } from '../../../peer/bundles/release-record.ts'
-import type { PreviousState } from '../../../peer/daemon/objects/state-retention.ts'
+import { type EarlierState, nameInOrder } from '../../../peer/daemon/objects/earlier-states.ts'
 
 function choose(core: PeerQueries, object: string, target: LineageVersion | undefined): DataChoice {
   const state = core.objects.get(object)?.state
@@ -30,14 +29,15 @@ export function findOrderedCopy(core: PeerQueries, object: string, version: numb
 }
 
 /** Whether the object has yet to take a version for which it needs this state. */
-export function isOrdered(core: PeerQueries, { object, path }: PreviousState): boolean {
+export function isOrdered(core: PeerQueries, state: EarlierState): boolean {
+  const { object } = state
   const { schema } = core.log
   const running = core.objects.get(object)?.state.current?.version ?? 0
   return schema
     .versions(object)
     .filter(({ version, entry }) => version > running && !schema.replaced.has(entry.hash))
     .map((target) => choose(core, object, target))
-    .some((choice) => choice.data === 'kept' && choice.copy === basename(path))
+    .some((choice) => choice.data === 'kept' && choice.copy === nameInOrder(state))
 }
 
 /** Lists the versions whose data `undo --restore-data` would ask for, if it undid the running version or the newest one. */

@@ -1,11 +1,12 @@
 /** Builds the new state of an attempt from a kept state instead of the current one (SPEC L31). */
 
 import { existsSync } from 'node:fs'
-import { KEPT_COPY } from '../../../../src/names.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { AttemptDirectories } from '../../../peer/daemon/objects/attempt-directories.ts'
+import { type EarlierState, nameInOrder } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { AttemptId, OldState } from '../../../peer/daemon/objects/extension.ts'
 import type { ObjectSite } from '../../../peer/daemon/objects/process-plans.ts'
+import { markGivenUp } from '../../../peer/daemon/objects/replaced-states.ts'
 import type { TransformPlan } from '../../../peer/process-protocol/host.ts'
 import { commandVersion } from '../../../peer/processes/chain-plan.ts'
 
@@ -17,20 +18,19 @@ interface RestoreInit extends Pick<ObjectSite, 'peer' | 'group' | 'schema' | 'bu
 export class Restore {
   readonly #init: RestoreInit
   readonly #attempt: AttemptId
-  readonly #kept: { version: number; directory: string }
+  readonly #kept: EarlierState | undefined
 
   /** @param copy the name of the kept state */
   constructor(init: RestoreInit, attempt: AttemptId, copy: string) {
     this.#init = init
     this.#attempt = attempt
-    this.#kept = { version: Number(KEPT_COPY.exec(copy)![1]), directory: init.previous!.pathOf(attempt.object, copy) }
+    this.#kept = init.previous!.list(attempt.object).find((one) => nameInOrder(one) === copy)
   }
 
   async planTransform(current: OldState): Promise<TransformPlan> {
     const { peer, group, schema, bundlePath, directories, spareCode } = this.#init
     const { object, attempt, version: to } = this.#attempt
-    const { version: from, directory: oldDirectory } = this.#kept
-    this.#checkKept()
+    const { version: from, path: oldDirectory } = this.#findKept()
     const { module, needs } = await commandVersion(schema(object, to), object, to, bundlePath)
     const factsOf = (version: number) => decodeVersion(schema(object, to).at(object, version)?.upgrade)
     const isOfRollback = factsOf(factsOf(to)!.restoreTo!)?.kind === 'rollback'
@@ -43,16 +43,16 @@ export class Restore {
     }
   }
 
-  /** Makes sure that the current state outlives the commit. It must follow the transform, which marks that state for only a day. */
+  /** Makes sure that only an operator deletes the current state. It must follow the transform, which marks that state as an ordinary one. */
   async complete(current: OldState): Promise<void> {
-    const { previous, directories } = this.#init
+    const { directories } = this.#init
     // A state loses its name before it is deleted, so one that still has it was complete throughout the copy.
-    this.#checkKept()
-    await previous!.markGivenUp(directories.pathOf(this.#attempt.object, current.attempt), current.version)
+    this.#findKept()
+    await markGivenUp(directories.pathOf(this.#attempt.object, current.attempt), current.version)
   }
 
-  #checkKept(): void {
-    if (!existsSync(this.#kept.directory))
-      throw new Error('the kept data that it was to restore has been deleted, so it keeps its current data')
+  #findKept(): EarlierState {
+    if (this.#kept !== undefined && existsSync(this.#kept.path)) return this.#kept
+    throw new Error('the kept data that it was to restore has been deleted, so it keeps its current data')
   }
 }

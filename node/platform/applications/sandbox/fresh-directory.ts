@@ -158,7 +158,6 @@ export class FreshDirectory {
       (path) => sourceOfCache(path) === undefined && !this.#caches.includes(path)
     )
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
-    if (data.length === 0) return { isDataChanged, replaced: [], isStateless: true }
     return { isDataChanged, replaced: [] }
   }
 }

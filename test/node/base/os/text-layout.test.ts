@@ -5,11 +5,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import { bar, coloured, heightCut, sayBytes } from '../../../../node/base/os/text-layout.ts'
+import { bar, coloured, heightCut } from '../../../../node/base/os/text-layout.ts'
 import { run } from '../../../../node/cli/command-line.ts'
 import { printable } from '../../../../node/cli/command-output.ts'
 import { frameOf } from '../../../../node/cli/monitoring/status.ts'
 import { Refusal } from '../../../../src/errors.ts'
+import { sayBytes } from '../../../../src/format.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const silent = { out: () => undefined, error: () => undefined }

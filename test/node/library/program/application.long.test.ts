@@ -6,7 +6,7 @@ import { writeModules } from '../../../../node/authoring/pack/modules/author-mod
 import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
 import { findApplication } from '../../../../node/authoring/pack/programs/programs.ts'
 import { AttemptDriver } from '../../../../node/peer/attempts/attempt-driver.ts'
-import { listPreviousStates } from '../../../../node/peer/daemon/objects/state-retention.ts'
+import { listEarlierStates } from '../../../../node/peer/daemon/objects/earlier-states.ts'
 import { ProcessHost } from '../../../../node/peer/processes/process-host.ts'
 import { defineUpgrade } from '../../../../src/index.ts'
 import type { ApplicationFields } from '../../../../src/upgrade/application/application.ts'
@@ -55,7 +55,7 @@ describe('an application on a real peer', function () {
     assert.equal(lines.filter((line) => line === 'row').length, written)
     return lines.filter((line) => line !== 'row')
   }
-  const keptVersions = (): number[] => listPreviousStates(peer.data).map(({ version }) => version)
+  const keptVersions = (): number[] => listEarlierStates(peer.data).map(({ version }) => version)
 
   for (const code of ['a', 'b']) {
     it(`Y31: a crash during the ${code === 'a' ? 'first' : 'next'} migration loses nothing, and nothing is migrated twice`, async () => {

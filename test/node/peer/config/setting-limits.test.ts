@@ -65,6 +65,7 @@ const LIMITS: Partial<Record<FieldName, Limit[]>> = {
   joinTimeoutMs: durations(1000, '1s', 7 * DAY_MS, '7d'),
   drainMs: durations(0, '0', 600_000, '10m'),
   keepMs: durations(0, '0', 366 * DAY_MS, '366d'),
+  keepStatesMs: durations(3_600_000, '60m', 366 * DAY_MS, '366d'),
   mayBeOffMs: durations(60_000, '60s', 30 * DAY_MS, '30d'),
   reportIntervalMs: durations(100, '100ms', 10_000, '10s'),
   proxyWaitMs: durations(0, '0', 3_600_000, '60m'),

@@ -213,6 +213,18 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     )
   })
 
+  it('L25: each deletion of an earlier state is recorded once, also across a restart', () => {
+    const deletion = { object: 'IntSet', version: 1, cause: 'limit', at: Date.parse(status.at) - 2 } as const
+    poll()
+    other().deletedStates = [deletion]
+    poll()
+    start()
+    other().deletedStates = [deletion, { ...deletion, cause: 'operator', at: deletion.at + 1 }]
+    poll(2)
+    assert.deepEqual(recorded(), ['state deleted', 'state deleted'])
+    assert.match(history.events[1]!.text, /IntSet at version 1 was deleted, because an operator/)
+  })
+
   it('a roll-out ends when the last peer serves the version, or when it is aborted', () => {
     const inject = (version: number): void => {
       status.log.push({ ...status.log[0]!, version, hash: `${version}`.repeat(64) })

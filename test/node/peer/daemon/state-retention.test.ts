@@ -1,3 +1,4 @@
+/** SPEC L25: what a peer does with the states that switches have replaced. */
 import assert from 'node:assert/strict'
 import {
   existsSync,
@@ -6,234 +7,406 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   symlinkSync,
+  utimesSync,
   writeFileSync
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import {
-  discardPreviousState,
-  findStateBefore,
-  listGivenUpStates,
-  listPreviousStates,
-  type PreviousState,
-  StateRetention
-} from '../../../../node/peer/daemon/objects/state-retention.ts'
-import { describeEvictions } from '../../../../node/peer/status/applications/kept-copies.ts'
+import { discard } from '../../../../node/cli/on-host/discard.ts'
+import { AttemptDirectories } from '../../../../node/peer/daemon/objects/attempt-directories.ts'
+import { findStateBefore, listEarlierStates } from '../../../../node/peer/daemon/objects/earlier-states.ts'
+import { markGivenUp, markReplaced } from '../../../../node/peer/daemon/objects/replaced-states.ts'
+import { type MeasuredState, StateRetention } from '../../../../node/peer/daemon/objects/state-retention.ts'
+import { reportStates } from '../../../../node/peer/daemon/reports/state-reports.ts'
+import { describeEarlierStates, describeEvictions } from '../../../../node/peer/status/applications/kept-copies.ts'
+import { readEarlierStates } from '../../../../node/peer/status/report/earlier-state-status.ts'
+import { NO_FIELDS } from '../../../../src/overlay/protocol/annex.ts'
+import { type ReportedDeletion, reportFields } from '../../../../src/overlay/protocol/annex-reports.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const HOUR_MS = 3_600_000
+const DAY_MS = 24 * HOUR_MS
+const UPLOAD = Buffer.alloc(256 * 1024, 'u')
 
-describe('the state from before a migration', () => {
+describe('L25 earlier states', () => {
   let data = ''
   let now = 0
   let free = 0
+  let keepMs = 0
+  let attempts = 0
   /** How far the wall clock is ahead of the monotonic clock. */
   let jumpMs = 0
-  let published: number[] = []
-  let publishedUntil: number | undefined
-  let evicted: number[] = []
+  let published: readonly MeasuredState[] = []
+  let deletions: readonly ReportedDeletion[] = []
   let restorable: number[] = []
   let isOrdered = false
   /** The sizes of the bundles that are kept only for a rollback. */
   let spareCode: number[] = []
-  const opened: StateRetention[] = []
-  beforeEach(() => {
-    ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
-    jumpMs = 0
-    restorable = []
-    spareCode = []
-    isOrdered = false
-  })
-  afterEach(async () => {
-    await Promise.all(opened.splice(0).map((one) => one.close()))
-    rmSync(data, { recursive: true })
-  })
+  let weighed: string[] = []
+  let states: StateRetention
 
-  /** Each call stands for a new process of the peer. */
-  function open(): StateRetention {
-    const publish = (states: readonly PreviousState[], _: unknown, gone: readonly PreviousState[]): void => {
-      evicted = gone.map(({ version }) => version)
-      publishedUntil = states[0]?.until
-      published = states.map(({ version }) => version)
-    }
-    const clocks = { now: () => now + jumpMs, monotonicNow: () => now }
-    const host = {
+  const listVersions = (): number[] => listEarlierStates(data).map(({ version }) => version)
+  const listDeleted = (): string[] => deletions.map(([, version, cause]) => `${version} ${cause}`)
+  const readRows = (path: string): string => readFileSync(join(path, 'rows'), 'utf8')
+
+  /** Each letter is a row. A state with a question mark cannot be compared with its successor. */
+  async function weighLack(earlier: string, successor: string): Promise<number> {
+    weighed.push(readRows(earlier))
+    if (readRows(earlier).includes('?')) throw new Error('the data could not be compared')
+    return [...readRows(earlier)].filter((row) => !readRows(successor).includes(row)).length
+  }
+
+  function open(): void {
+    states = new StateRetention({
+      data,
+      now: () => now + jumpMs,
+      monotonicNow: () => now,
+      keepMsOf: () => keepMs,
       freeBytes: () => free,
       isOrdered: () => isOrdered,
       listRestorable: () => restorable,
+      weighLack,
       removeSpareCode: async () => {
         const bytes = spareCode.shift()
         free += bytes ?? 0
         return bytes !== undefined
       },
-      log: () => undefined
-    }
-    opened.push(new StateRetention({ data, ...clocks, ...host, publish }))
-    return opened.at(-1)!
+      log: () => undefined,
+      publish: (kept, deleted) => {
+        published = kept
+        deletions = deleted
+      }
+    })
   }
 
-  function stateOf(version: number): string {
-    const directory = join(data, 'objects', 'Shop', String(version))
+  async function restart(): Promise<void> {
+    await states.close()
+    open()
+    await states.sweep()
+  }
+
+  async function pass(ms: number): Promise<void> {
+    now += ms
+    await states.sweep()
+  }
+
+  beforeEach(() => {
+    data = mkdtempSync(join(tmpdir(), 'previous-'))
+    writeFileSync(join(data, 'peer.sqlite'), '')
+    now = Date.UTC(2027, 0)
+    free = 1e12
+    keepMs = 30 * DAY_MS
+    attempts = 0
+    jumpMs = 0
+    published = []
+    deletions = []
+    restorable = []
+    spareCode = []
+    weighed = []
+    isOrdered = false
+    open()
+  })
+  afterEach(async () => {
+    await states.close()
+    rmSync(data, { recursive: true })
+  })
+
+  function createState(rows: string): string {
+    attempts += 1
+    const directory = join(data, 'objects', 'Shop', String(attempts))
     mkdirSync(directory, { recursive: true })
-    writeFileSync(join(directory, 'rows'), `rows of ${version}`)
+    writeFileSync(join(directory, 'rows'), rows)
+    utimesSync(join(directory, 'rows'), attempts, attempts)
     return directory
   }
 
-  async function migrateFrom(version: number, to = version + 1): Promise<StateRetention> {
-    const directory = stateOf(version)
-    await open().mark(directory, version, to)
-    const states = open()
-    await states.keepIfMarked('Shop', directory)
-    await states.sweep()
-    return states
+  async function createMarked(version: number, rows = 'a', by = version + 1): Promise<string> {
+    const directory = createState(rows)
+    await markReplaced(directory, version, { by, at: now + jumpMs })
+    return directory
   }
 
-  it('is kept for a day, also across a crash after the commit and across a later migration', async () => {
-    const first = await migrateFrom(1)
-    now += 23 * HOUR_MS
-    await first.sweep()
-    const states = await migrateFrom(2)
-    assert.deepEqual(published, [1, 2])
-    assert.equal(readFileSync(join(listPreviousStates(data)[0]!.path, 'rows'), 'utf8'), 'rows of 1')
-    now += HOUR_MS
+  async function clean(): Promise<void> {
+    const outward = () => ({ log: () => undefined })
+    const directories = new AttemptDirectories({ directory: join(data, 'objects'), previous: states, outward })
+    await directories.clean('Shop', { keep: attempts + 1, isUsed: () => false, isUrgent: () => true })
     await states.sweep()
-    const names = readdirSync(join(data, 'previous', 'Shop')).map((name) => name.replace(/-until-\d+/, ''))
-    assert.deepEqual([published, names.sort()], [[2], ['version-2', 'version-2.kept-ms', 'version-2.replaced.json']])
-  })
+  }
 
-  it('is still kept if the clock jumps ahead, whether the peer is running or not', async () => {
-    const states = await migrateFrom(1)
-    jumpMs = 48 * HOUR_MS
-    await states.sweep()
-    assert.deepEqual([published, publishedUntil], [[1], (now + 72 * HOUR_MS) / 1000])
-    await open().sweep()
-    assert.equal(listPreviousStates(data).length, 1)
-  })
-
-  it('is deleted after a day although the clock has jumped back', async () => {
-    const states = await migrateFrom(1)
-    jumpMs = -1000 * HOUR_MS
-    now += 24 * HOUR_MS
-    await states.sweep()
-    assert.deepEqual(listPreviousStates(data), [])
-  })
-
-  it('has its time counted without following a symlink that hosted code has left in it', async () => {
-    const states = await migrateFrom(1)
-    const [{ path }] = listPreviousStates(data) as [PreviousState]
-    writeFileSync(join(data, 'peer.key'), 'key')
-    symlinkSync(join(data, 'peer.key'), join(path, 'kept-ms'))
-    now += HOUR_MS
-    await states.sweep()
-    assert.equal(readFileSync(join(data, 'peer.key'), 'utf8'), 'key')
-    assert.equal(readFileSync(`${path}.kept-ms`, 'utf8'), String(HOUR_MS))
-  })
-
-  it('is not kept if no such migration has read it', async () => {
-    await open().keepIfMarked('Shop', stateOf(1))
-    assert.equal(existsSync(join(data, 'previous')), false)
-  })
-
-  it('L25: is deleted when the disk fills up, unless it is the newest one, whatever the clock has done', async () => {
-    await migrateFrom(1)
-    jumpMs = -HOUR_MS
-    const states = await migrateFrom(2)
-    free = 100 * 1024 * 1024
-    await states.sweep()
-    assert.deepEqual([published, evicted, listPreviousStates(data).length], [[2], [1], 1])
-  })
-
-  it('L25: makes way oldest first, and only as far as that helps', async () => {
-    for (const version of [1, 2, 3]) await migrateFrom(version)
-    const states = await migrateFrom(4)
-    const bytes = states.evictableBytes / 3
-    assert.equal(await states.makeRoom(free + 4 * bytes), false)
-    assert.equal(await states.makeRoom(free + 2 * bytes), true)
-    assert.deepEqual({ published, evicted }, { published: [3, 4], evicted: [1, 2] })
-    isOrdered = true
-    assert.equal(await states.makeRoom(), false)
-    isOrdered = false
-    assert.deepEqual([await states.makeRoom(), await states.makeRoom(), published], [true, false, [4]])
-  })
-
-  it('B13: makes way only after the code of the kept releases, which goes only as far as that is needed', async () => {
-    for (const version of [1, 2]) await migrateFrom(version)
-    const states = await migrateFrom(3)
-    spareCode = [1000, 1000, 1000, 1e9, 1]
-    assert.equal(await states.makeRoom(free + 1500), true)
-    assert.deepEqual([spareCode, evicted], [[1000, 1e9, 1], []])
-    assert.equal(await states.makeRoom(), true)
-    assert.deepEqual([spareCode, evicted], [[1e9, 1], []])
-    free = 0
-    await states.sweep()
-    assert.deepEqual([spareCode, evicted], [[1], []])
-    assert.equal(await states.makeRoom(free + 2), true)
-    assert.deepEqual([spareCode, evicted], [[], [1]])
-  })
-
-  it('L25: stays if a restore would return to it, and a restart does not forget those that have made way', async () => {
-    for (const version of [1, 2, 3]) await migrateFrom(version)
-    restorable = [1]
-    free = 0
-    await open().sweep()
-    await open().sweep()
-    assert.deepEqual({ published, evicted }, { published: [1, 3], evicted: [2] })
-  })
-
-  it('L25: is named by "deploy" if it has made way', () => {
-    const statusOf = (...versions: number[]) => {
-      const evictedStates = versions.map((version) => ({ object: 'Shop', version }))
-      return { peers: [{ ...new FakeFleet().status.peers[0]!, name: 'web-1', evictedStates }] }
+  /** Replaces one state for each string of rows, beginning with version 1. */
+  async function release(...contents: string[]): Promise<void> {
+    for (const rows of contents) {
+      await createMarked(attempts + 1, rows)
+      await clean()
     }
-    assert.match(describeEvictions(statusOf(1, 2)).join(), /^web-1 .* the data of versions 1, 2 of Shop/)
-    assert.deepEqual(describeEvictions(statusOf()), [])
+  }
+
+  it('are kept for 30 days, also across a crash after the commit, a restart and a later release', async () => {
+    await createMarked(1, 'first')
+    await restart()
+    await clean()
+    await pass(29 * DAY_MS)
+    await restart()
+    await release('second')
+    assert.deepEqual(
+      listEarlierStates(data).map(({ path }) => readRows(path)),
+      ['first', 'second']
+    )
+    await pass(DAY_MS)
+    assert.deepEqual([listVersions(), listDeleted()], [[2], ['1 expired']])
+    assert.equal(readdirSync(join(data, 'previous', 'Shop')).filter((name) => name.includes('version-1')).length, 0)
   })
 
-  it('L31: stays for as long as an operator waits for its restore', async () => {
-    const states = await migrateFrom(1)
-    isOrdered = true
-    now += 48 * HOUR_MS
-    free = 0
-    await states.sweep()
-    assert.deepEqual(published, [1])
-    isOrdered = false
-    await states.sweep()
-    assert.deepEqual(published, [])
+  it('follow a changed setting', async () => {
+    await release('a')
+    keepMs = 7 * DAY_MS
+    await restart()
+    assert.equal(listEarlierStates(data)[0]!.until, (now + keepMs) / 1000)
+    await pass(keepMs)
+    assert.deepEqual(listVersions(), [])
   })
 
-  it('L31: is offered for a restore only if the undone version has replaced it', async () => {
-    const stoppedAt = now
-    await migrateFrom(1, 4)
-    now += HOUR_MS
-    await migrateFrom(5, 6)
-    const found = [1, 3, 4, 5, 6].map((version) => findStateBefore(data, 'Shop', version)?.version)
-    assert.deepEqual(found, [1, 1, undefined, 5, undefined])
-    assert.equal(findStateBefore(data, 'Shop', 3)!.stoppedAt, stoppedAt)
-    assert.equal(findStateBefore(data, 'Other', 3), undefined)
+  it('do not include the directory of an abandoned attempt', async () => {
+    const directory = createState('a')
+    await clean()
+    assert.deepEqual([existsSync(directory), listVersions()], [false, []])
   })
 
-  it('L31: a state that was given up outlasts a crash, the day and a full disk, until an operator deletes it', async () => {
-    const directory = stateOf(2)
-    await open().mark(directory, 2, 3)
-    await open().markGivenUp(directory, 2)
-    const states = open()
-    await states.keepIfMarked('Shop', directory)
+  it('have distinct names and keep their order if they have the same version, whatever the clock has done', async () => {
+    for (const rows of ['first', 'second', 'third']) {
+      await createMarked(4, rows, 4)
+      await clean()
+      if (rows === 'second') jumpMs = -HOUR_MS
+    }
+    const listed = listEarlierStates(data)
+    assert.deepEqual(
+      listed.map(({ path }) => readRows(path)),
+      ['first', 'second', 'third']
+    )
+    assert.equal(new Set(listed.map(({ name }) => name)).size, 3)
+  })
+
+  it('stay in place if they cannot be moved, and are moved once that works', async () => {
+    const directory = await createMarked(1, 'only copy')
+    writeFileSync(join(data, 'previous'), '')
+    await clean()
+    await restart()
+    await clean()
+    assert.equal(readRows(directory), 'only copy')
+    rmSync(join(data, 'previous'))
     await states.sweep()
-    now += 48 * HOUR_MS
-    free = 0
+    assert.equal(readRows(listEarlierStates(data)[0]!.path), 'only copy')
+  })
+
+  it('are copied if the objects are on another disk', async function () {
+    if (!existsSync('/dev/shm') || statSync('/dev/shm').dev === statSync(data).dev) this.skip() // lacks: a second file system
+    const elsewhere = mkdtempSync('/dev/shm/objects-')
+    try {
+      symlinkSync(elsewhere, join(data, 'objects'))
+      await release('moved')
+      assert.equal(readRows(listEarlierStates(data)[0]!.path), 'moved')
+      assert.deepEqual(readdirSync(join(elsewhere, 'Shop')), [])
+    } finally {
+      rmSync(elsewhere, { recursive: true })
+    }
+  })
+
+  it('are still kept if the clock jumps ahead, whether the peer is running or not', async () => {
+    await release('a')
+    jumpMs = 40 * DAY_MS
     await states.sweep()
-    const [givenUp] = listGivenUpStates(data)
-    assert.equal(readFileSync(join(givenUp!.path, 'rows'), 'utf8'), 'rows of 2')
-    assert.equal(findStateBefore(data, 'Shop', 2), undefined)
-    await discardPreviousState(givenUp!)
+    assert.equal(published[0]!.until, (now + 70 * DAY_MS) / 1000)
+    await restart()
+    assert.deepEqual(listVersions(), [1])
+  })
+
+  it('expire although the clock has jumped back', async () => {
+    await release('a')
+    jumpMs = -1000 * DAY_MS
+    await pass(30 * DAY_MS)
+    assert.deepEqual(listVersions(), [])
+  })
+
+  it('include those of release 0.12.0, which keep their names and their age', async () => {
+    const name = `version-1-until-${now / 1000 + 3600}`
+    mkdirSync(join(data, 'previous', 'Shop', name), { recursive: true })
+    writeFileSync(join(data, 'previous', 'Shop', `${name}.kept-ms`), String(23 * HOUR_MS))
+    await restart()
+    const [state] = listEarlierStates(data)
+    assert.deepEqual([state!.name, state!.until], [name, (now + 30 * DAY_MS - 23 * HOUR_MS) / 1000])
+    await pass(29 * DAY_MS + HOUR_MS)
     assert.deepEqual(readdirSync(join(data, 'previous', 'Shop')), [])
   })
 
-  it('is no longer published once an operator has deleted it', async () => {
-    const states = await migrateFrom(1)
-    await discardPreviousState(listPreviousStates(data)[0]!)
+  it('are at most five, and the intact one outlasts the damaged ones', async () => {
+    await release('abc', 'c', 'cd', 'cde', 'cdef')
+    assert.deepEqual(weighed, [])
+    await release('cdefg', 'cdefgh')
+    assert.deepEqual(
+      [listVersions(), listDeleted()],
+      [
+        [1, 4, 5, 6, 7],
+        ['2 limit', '3 limit']
+      ]
+    )
+  })
+
+  it('are weighed once for each successor', async () => {
+    await release('abc', 'd', 'ef', 'gh', 'ij', 'kl')
+    weighed = []
+    await release('mn')
+    assert.deepEqual(weighed, ['abc', 'kl'])
+  })
+
+  it('count as irreplaceable if they cannot be compared', async () => {
+    await release('?', 'abc', 'de', 'f', 'gh', 'ij')
+    assert.deepEqual(listVersions(), [1, 2, 3, 5, 6])
+  })
+
+  it('outlast the limit, a full disk and their time while a problem names them or a reader holds them', async () => {
+    let isNamed = true
+    states.protect(({ version }) => isNamed && version === 1)
+    await release('a', 'a')
+    const hold = states.hold(listEarlierStates(data)[1]!.path)
+    await release('a', 'a', 'a', 'a')
+    assert.deepEqual(listVersions(), [1, 2, 4, 5, 6])
+    free = 0
+    await pass(31 * DAY_MS)
+    assert.deepEqual(listVersions(), [1, 2])
+    isNamed = false
+    hold[Symbol.dispose]()
     await states.sweep()
-    assert.deepEqual(published, [])
+    assert.deepEqual(listVersions(), [])
+  })
+
+  it('L31: stay for as long as an operator waits for their restore', async () => {
+    await release('a')
+    isOrdered = true
+    free = 0
+    await pass(31 * DAY_MS)
+    assert.deepEqual(listVersions(), [1])
+    isOrdered = false
+    await states.sweep()
+    assert.deepEqual(listVersions(), [])
+  })
+
+  it('make way on a full disk, but the newest and the one of a plain restore only after a day', async () => {
+    await release('a', 'a', 'a')
+    restorable = [1]
+    free = 0
+    await pass(23 * HOUR_MS)
+    await restart()
+    assert.deepEqual([listVersions(), listDeleted()], [[1, 3], ['2 space']])
+    await pass(HOUR_MS)
+    assert.deepEqual(listVersions(), [])
+  })
+
+  it('make way for other work by what their successors lack, and only as far as that helps', async () => {
+    await release('abc', 'c', 'cd', 'e')
+    const bytes = states.evictableBytes / 3
+    assert.equal(await states.makeRoom(free + 4 * bytes), false)
+    assert.equal(await states.makeRoom(free + bytes), true)
+    assert.deepEqual(listVersions(), [1, 3, 4])
+    assert.deepEqual([await states.makeRoom(), await states.makeRoom(), await states.makeRoom()], [true, true, false])
+    assert.deepEqual(listVersions(), [4])
+  })
+
+  it('share their unchanged files, whose space an eviction therefore does not free', async () => {
+    for (const version of [1, 2, 3]) {
+      const directory = await createMarked(version)
+      writeFileSync(join(directory, 'upload'), UPLOAD)
+      utimesSync(join(directory, 'upload'), 1, 1)
+      await clean()
+    }
+    assert.deepEqual(
+      published.map(({ path }) => statSync(join(path, 'upload')).nlink),
+      [3, 3, 3]
+    )
+    assert.equal(await states.makeRoom(free + UPLOAD.length), false)
+    assert.deepEqual(listVersions(), [1, 2, 3])
+  })
+
+  it('B13: make way only after the code of the kept releases, which goes only as far as that is needed', async () => {
+    await release('a', 'a', 'a')
+    spareCode = [1000, 1000, 1000, 1e9, 1]
+    assert.equal(await states.makeRoom(free + 1500), true)
+    assert.deepEqual([spareCode, listDeleted()], [[1000, 1e9, 1], []])
+    assert.equal(await states.makeRoom(), true)
+    assert.deepEqual([spareCode, listDeleted()], [[1e9, 1], []])
+    free = 0
+    await states.sweep()
+    assert.deepEqual([spareCode, listDeleted()], [[1], []])
+    assert.equal(await states.makeRoom(free + 2), true)
+    assert.deepEqual([spareCode, listDeleted()], [[], ['1 space']])
+  })
+
+  it('L31: are offered for a restore only if the undone version has replaced them', async () => {
+    const stoppedAt = now
+    await createMarked(1, 'a', 4)
+    now += HOUR_MS
+    await createMarked(5, 'a', 6)
+    await clean()
+    const find = (version: number) => findStateBefore(listEarlierStates(data, 'Shop'), version)
+    assert.deepEqual(
+      [1, 3, 4, 5, 6].map((version) => find(version)?.version),
+      [1, 1, undefined, 5, undefined]
+    )
+    assert.equal(find(3)!.stoppedAt, stoppedAt)
+    assert.deepEqual(listEarlierStates(data, 'Other'), [])
+  })
+
+  it('L31: outlast a crash, the limit, their time and a full disk if they were given up', async () => {
+    await markGivenUp(await createMarked(1, 'later writes'), 1)
+    await restart()
+    await clean()
+    await release('a', 'a', 'a', 'a', 'a')
+    assert.deepEqual(listVersions(), [1, 2, 3, 4, 5, 6])
+    free = 0
+    await pass(31 * DAY_MS)
+    assert.deepEqual(
+      published.map(({ path, until }) => [readRows(path), until]),
+      [['later writes', undefined]]
+    )
+  })
+
+  it('are reported as deleted if an operator has discarded them, even while the peer was stopped', async () => {
+    const seen = join(data, 'kept', 'Shop', 'version-3-attempt-3')
+    mkdirSync(seen, { recursive: true })
+    await release('a', 'a')
+    rmSync(seen, { recursive: true })
+    await states.sweep()
+    await states.close()
+    await discard(data, 'Shop')
+    await restart()
+    assert.deepEqual([published, listDeleted()], [[], ['3 operator', '1 operator', '2 operator']])
+  })
+
+  describe('in the status', () => {
+    const statusOf = (fields: ReturnType<typeof reportStates>) => ({
+      peers: [{ ...new FakeFleet().status.peers[0]!, name: 'web-1', ...readEarlierStates({ ...NO_FIELDS, ...fields }) }]
+    })
+
+    it('have their sizes and their ends, and those that have made way are named', async () => {
+      await markGivenUp(await createMarked(1), 1)
+      await release('a', 'a')
+      await states.makeRoom()
+      const status = statusOf(reportStates(published, deletions))
+      const [first, second] = describeEarlierStates(status)
+      assert.match(first!, /^web-1 .* Shop at version 1 \([\d.]+ KiB\), given up/)
+      assert.match(second!, /^web-1 .* Shop at version 3 \([\d.]+ KiB\), until 2027-01-31/)
+      assert.match(describeEvictions(status).join(), /^web-1 .* the data of version 2 of Shop/)
+    })
+
+    it('are complete for several services, and release 0.12.0 gets the newest state of each', async () => {
+      await release('a', 'a', 'a', 'a', 'a')
+      const all = ['A', 'B', 'C'].flatMap((object) => published.map((one) => ({ ...one, object })))
+      const fields = reportStates(all, [])
+      assert.equal(statusOf(fields).peers[0]!.previousStates!.length, 15)
+      assert.deepEqual(reportFields.earlierStates.parse(fields.earlierStates), fields.earlierStates)
+      const older = statusOf({ previousStates: reportFields.previousStates.parse(fields.previousStates) })
+      assert.equal(describeEarlierStates(older).filter((line) => line.includes('at version 5, until')).length, 3)
+    })
   })
 })

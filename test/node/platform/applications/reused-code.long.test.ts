@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, globSync, lstatSync } from 'node:fs'
 import { join } from 'node:path'
-import { listPreviousStates } from '../../../../node/peer/daemon/objects/state-retention.ts'
+import { listEarlierStates } from '../../../../node/peer/daemon/objects/earlier-states.ts'
 import { NO_SANDBOX, until } from '../../../harness/fleet.ts'
 import { TillFleet } from '../../../harness/till-fleet.ts'
 
@@ -96,7 +96,7 @@ for (const [name, flags] of [
         `migrate: echo 3 > migrated.txt\nskipNoopMigrate: true\ndatabase: none\nmigrateOnce: test -f ${BALLAST}`
       )
       await check(3)
-      const kept = listPreviousStates(data()).map(({ path }) => join(path, 'files/object'))
+      const kept = listEarlierStates(data()).map(({ path }) => join(path, 'files/object'))
       assert.ok(existsSync(join(kept.at(-1)!, 'sales.txt')))
       assert.ok(!kept.some((path) => existsSync(join(path, BALLAST))))
     })

@@ -46,6 +46,15 @@ describe('B13 the kept releases', () => {
     assert.deepEqual(listReturnable(hosts.status(), 'Shop'), [1, 4, 5, 6, 7])
   })
 
+  it('include the code of the earlier states of a host, for as long as it keeps them', () => {
+    const hosts = open(2, 0)
+    hosts.network.step('peer-a', { type: 'earlier-states', states: [{ object: 'Shop', version: 2 }] })
+    for (let count = 0; count < 4; count++) hosts.ship('Shop')
+    assert.deepEqual(listStoredLater(hosts), [1, 2, 5, 6])
+    hosts.network.step('peer-a', { type: 'earlier-states', states: [] })
+    assert.deepEqual(listStoredLater(hosts), [1, 5, 6])
+  })
+
   it('do not include a release that never started, was aborted, or was rolled back', () => {
     const hosts = open(3, 4)
     hosts.ship('Shop', { failsOn: HOSTS })
