@@ -28,6 +28,7 @@ import { DraftCopier } from './draft-copier.ts'
 import { EarlierBackups } from './earlier-backups.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
+import { backUpSoleCopies } from './sole-copies.ts'
 import { checkNothingDeleted } from './whole-state.ts'
 
 /**
@@ -128,6 +129,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   await databases.close()
   const doubts = await checkNothingDeleted(data, store)
   const code = await copier.completeCode(earlier)
+  await backUpSoleCopies(data, draft)
   const { leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
   const { paths, notes } = copyConfiguration(data, draft, store.hints)
   const about = {

@@ -1,23 +1,25 @@
 /**
  * Restores the state of one service, and leaves the rest of the peer's data alone (SPEC D35). The state gets a directory with a
  * new attempt number, and a copy of the store that names this directory then replaces the store. Like the commit of an upgrade,
- * that one step makes the restore take effect, and the peer removes the other directory at its next start.
+ * that one step makes the restore take effect, and the other directory becomes an earlier state at the peer's next start.
  */
-import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { hasCode } from '../../../src/error-codes.ts'
+import { existsSync, mkdirSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import type { Move } from '../../base/files/copy-pass.ts'
-import { giveTree, moveDurably } from '../../base/files/directories.ts'
-import { syncNow, syncTree } from '../../base/files/file-sync.ts'
-import { mirror, type Pair } from '../../base/files/mirror.ts'
+import { moveDurably } from '../../base/files/directories.ts'
+import { syncTree } from '../../base/files/file-sync.ts'
+import type { Pair } from '../../base/files/mirror.ts'
 import { removeTree } from '../../base/files/removed-trees.ts'
+import { markReplaced } from '../../peer/daemon/objects/replaced-states.ts'
 import { storeFile } from '../../peer/store/data-directory.ts'
 import { lossDirectory } from '../../peer/store/rescue-files.ts'
 import { type InstalledObject, readStoredPeer, replaceObjectIn } from '../../peer/store/stored-peer.ts'
 import { type About, BUNDLE } from './contents.ts'
+import { moveInto } from './placed-files.ts'
+import { listSoleCopyParts, restoreSoleCopies } from './sole-copies.ts'
 
 const RESTORE_ALL = 'omit --service to restore the whole peer'
 
@@ -122,9 +124,10 @@ export class ServiceRestore {
 
   /** The parts of the backup that are needed. */
   get parts(): string[] {
-    const { about, service } = this.#init
+    const { backup, about, service } = this.#init
+    const soleCopies = listSoleCopyParts(service).filter((path) => existsSync(join(backup, path)))
     const code = (about.omittedCode?.[service]?.bundles ?? []).map((bundle) => join('bundles', bundle))
-    return [...new Set([storeFile(''), this.#saved, ...this.#bundleFiles, ...code])]
+    return [...new Set([storeFile(''), this.#saved, ...soleCopies, ...this.#bundleFiles, ...code])]
   }
   /** Where the backup's parts are copied to. */
   get copy(): string {
@@ -167,37 +170,22 @@ export class ServiceRestore {
     const { data, draft } = this.#init
     await syncTree(draft)
     await moveInto(join(this.copy, this.#saved), this.#target)
+    await restoreSoleCopies(this.copy, data)
     for (const path of this.#bundleFiles.filter((one) => existsSync(join(this.copy, one))))
       await moveInto(join(this.copy, path), join(data, path))
   }
 
   /** The caller holds the lock on the store. */
   async commit(): Promise<void> {
-    const { data, draft, service } = this.#init
+    const { about, data, draft, service } = this.#init
+    const { version, attempt } = this.#present.current!
+    const replaced = join(data, 'objects', service, String(attempt))
+    const { version: by, server } = about.objects[service]!
+    // The state may be missing, which is a common reason to restore it.
+    if (server !== true && existsSync(replaced)) await markReplaced(replaced, version, { by, at: Date.now() })
     moveDurably(storeFile(presentIn(draft)), storeFile(data))
     await removeTree(lossDirectory(data, service))
   }
 }
 
 const presentIn = (draft: string): string => join(draft, 'present')
-
-/** Durably creates a directory for the owner of its parent. */
-function makeMissing(directory: string): void {
-  if (existsSync(directory)) return
-  makeMissing(dirname(directory))
-  mkdirSync(directory, { mode: 0o700 })
-  if (process.geteuid?.() === 0) giveTree(directory, statSync(dirname(directory)))
-  syncNow(dirname(directory))
-}
-
-async function moveInto(from: string, to: string): Promise<void> {
-  makeMissing(dirname(to))
-  await removeTree(to)
-  try {
-    moveDurably(from, to)
-  } catch (error) {
-    // An operator may have moved the objects or the bundles to another disk.
-    if (!hasCode(error, 'EXDEV')) throw error
-    await mirror([{ from, to }], { owner: 'original' })
-  }
-}

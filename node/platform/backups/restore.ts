@@ -37,6 +37,7 @@ import { type CodeDamage, lacksCode, recognizeCode, verifyAndRepair } from './da
 import { restoreCode } from './omitted-code.ts'
 import { checkService, ServiceRestore } from './one-service.ts'
 import { forgetContentsOf } from './shortfall.ts'
+import { restoreSoleCopies } from './sole-copies.ts'
 
 export interface RestoreInit {
   backup: string
@@ -147,7 +148,10 @@ async function restorePeer(task: Task): Promise<Prepared> {
     noteRestore(draft, about.at)
     task.handOver()
     await syncTree(draft)
-    await whileStopped(data, () => enterRestored(data))
+    await whileStopped(data, async () => {
+      await restoreSoleCopies(draft, data)
+      enterRestored(data)
+    })
   })
   return prepared
 }
@@ -252,7 +256,7 @@ function checkReplaced(data: string, replace: boolean, service: string | undefin
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
   if (service !== undefined)
-    throw new UsageRefusal('NotConfirmed', `the restore would delete the current data of ${service}`, {
+    throw new UsageRefusal('NotConfirmed', `the restore would replace the current data of ${service}`, {
       fix: 'add --replace to overwrite that data'
     })
   throw new Refusal('Usage', `${data} already holds a peer's data, and the restore would delete that data`, {

@@ -29,6 +29,8 @@ import { startTimeOf } from '../../../../node/base/os/processes.ts'
 import { BACKUP_NOTICE, ObjectState, watchBackups } from '../../../../node/base/sqlite/object-state.ts'
 import { StateCells } from '../../../../node/library/replicated/state-cells.ts'
 import { absentEntry, type StoredEntry } from '../../../../node/library/replicated/values.ts'
+import { listEarlierStates } from '../../../../node/peer/daemon/objects/earlier-states.ts'
+import { readMark } from '../../../../node/peer/daemon/objects/replaced-states.ts'
 import { ProcessRecords } from '../../../../node/peer/processes/orphans.ts'
 import { ownDirectory, PEER_FILES, restoreDraft } from '../../../../node/peer/store/data-directory.ts'
 import { openStore } from '../../../../node/peer/store/store.ts'
@@ -115,6 +117,32 @@ describe('backup and restore', () => {
     const store = openStore(data)
     assert.equal(store.read().get('identity'), 'p1')
     store.close()
+  })
+
+  it('L25: the states that have no other copy are backed up, and a restore adds them to those of the host', async () => {
+    const data = makePeer('p1')
+    const addState = (path: string): void => {
+      mkdirSync(join(data, path), { recursive: true })
+      writeFileSync(join(data, path, 'rows'), path)
+    }
+    const readStates = (place: string): string[] =>
+      listEarlierStates(place)
+        .map(({ path }) => readFileSync(join(path, 'rows'), 'utf8'))
+        .sort()
+    const sole = ['kept/Cart/version-2-attempt-2', 'previous/Cart/version-1-given-up-9']
+    const ordinary = 'previous/Cart/version-1-until-9.kept'
+    for (const path of [...sole, ordinary]) addState(path)
+    await save(data, 'backup')
+    await bring('backup', at('elsewhere'))
+    assert.deepEqual([readStates(at('elsewhere')), readdirSync(at('elsewhere/objects/Cart'))], [sole, ['3']])
+    const later = 'previous/Cart/version-2-given-up-10'
+    addState(later)
+    for (const service of [undefined, 'Cart']) {
+      rmSync(join(data, 'kept'), { recursive: true })
+      await bring('backup', data, { replace: true, service })
+      assert.deepEqual(readStates(data), [...sole, ordinary, later])
+    }
+    assert.deepEqual(readMark(join(data, 'objects/Cart/3')), { kind: 'replaced', version: 2 })
   })
 
   it('D34: copies of a state for its next version are left out', async () => {
