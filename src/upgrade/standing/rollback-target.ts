@@ -53,7 +53,7 @@ export interface ChosenRollback {
   readonly outcome: 'chosen'
   /** The newest sound version with the code, or else the newest one that has served. */
   readonly target: RollbackVersion
-  /** Only the packed rollback can run `revert`, restore kept data, or cross a breaking change of the API. */
+  /** Only the packed rollback can run `revert`, or cross a breaking change of the API. */
   readonly isPacked: boolean
   readonly objections: readonly RollbackObjection[]
   /** The later versions that may have changed the data, unless the target was tried on that data. */

@@ -132,7 +132,7 @@ export async function prepareRollback(
   session: UndoSession,
   reported: Status,
   upgrade: Required<RemoteUpgrade>,
-  request: UndoRequest
+  asked: UndoRequest
 ): Promise<PreparedReturn | undefined> {
   const { version, classes } = upgrade.envelope.content
   const isReadable = findLogged(reported, version)!.application === 'release' && !(await upgrade.isLost())
@@ -142,12 +142,19 @@ export async function prepareRollback(
   const { object } = newest.classes[0]!
   const hasPacked = isReadable && (await openRemoteBundle(upgrade).listFiles()).has(ROLLBACK_MANIFEST)
   const hasData = (record?.data ?? []).length > 0
+  // A forced restore takes back only the newest release, even if the one before it is faulty, so that it gives up no further writes.
+  const takesPacked = asked.restoresData === true && asked.force === true && hasPacked
+  const request = {
+    ...asked,
+    named: asked.named ?? (takesPacked ? findRestoredBy(status, newest)?.version : undefined)
+  }
   // Only the other peers can tell whether the code of the target is lost, so they are asked once the target is known.
   const facts: BundleFacts = { hasPacked, hasData, hasCode: () => true }
   const foreseen = chooseRollback(readRollbackEvidence(status, object, facts), request.named)
   if (foreseen.outcome === 'chosen' && !foreseen.isPacked) {
     const isUnpacked = isReadable && !hasPacked && findRestoredBy(status, newest) !== undefined
-    if (isUnpacked && request.named === undefined) throw refuseWithoutPacked(status, newest, foreseen)
+    if (isUnpacked && request.named === undefined && request.restoresData !== true)
+      throw refuseWithoutPacked(status, newest, foreseen)
     return await prepareBuilt(session, status, newest, foreseen.target.origin, request, facts)
   }
   const choice = decideUndo(status, object, request, facts)

@@ -2,13 +2,11 @@
 
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
-import { withRestore } from '../../../../src/upgrade/application/restore.ts'
+import { withoutRestore, withRestore } from '../../../../src/upgrade/application/restore.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion, isFromServiceFile } from '../../../../src/upgrade/version-facts.ts'
-import { readRecord } from '../../../authoring/application/packed-release.ts'
-import { readPackedRollback } from '../../../authoring/pack/rollback/rollback-file.ts'
+import { keepsDataOf } from '../../../peer/status/applications/kept-copies.ts'
 import { adviseOnLostRollback } from '../../../peer/status/remedies/lost-code.ts'
-import { listVersionsOf } from '../../../peer/status/remedies/rollback-choice.ts'
 import { findMembers } from '../../../peer/status/remedies/server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../../../peer/status/remedies/version-remedies.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../peer/status/report/status.ts'
@@ -18,9 +16,8 @@ import { checkAppended, findUndone, type UndoOptions } from '../../authoring/und
 import type { Terminal } from '../../command-output.ts'
 import type { Connection } from '../../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../../rollout/inject.ts'
-import { withRecord } from './prepared-rollback.ts'
-import { isBuiltRollback } from './undo-outlook.ts'
-import { checkAppendable, checkRestorable, refuseUnpackedRestore } from './undo-target.ts'
+import { prepareRollback } from './prepared-rollback.ts'
+import { checkAppendable } from './undo-target.ts'
 
 export interface RestoringRollback {
   object: string
@@ -49,6 +46,16 @@ function findAwaited(status: Status, object: string): LoggedUpgrade | undefined 
   )
 }
 
+/**
+ * Several versions may have the same code, and each has its own data. The named one is restored if a host has its data.
+ * @param chosen the version that stands for that code otherwise
+ */
+function chooseRestored(status: Status, object: string, named: number | undefined, chosen: number): number {
+  if (named === undefined) return chosen
+  const isKept = findMembers(status, object).some((host) => keepsDataOf(host, object, named))
+  return isKept || originOf(status, named) !== originOf(status, chosen) ? named : chosen
+}
+
 export async function findRestoringRollback(
   connection: Connection,
   code: FleetCode,
@@ -59,55 +66,43 @@ export async function findRestoringRollback(
 ): Promise<RestoringRollback> {
   const { undone: newest, named } = findUndone(status, name, options.to)
   const { object } = newest.classes[0]!
-  const logged = findAwaited(status, object) ?? newest
-  const upgrade = code.open((await connection.upgrade(logged.hash)).envelope, adviseOnLostRollback(status, logged))
   const trust = await connection.trust()
-  trust.openEntry(upgrade.envelope.bytes)
-  const { content } = upgrade.envelope
-  const { kind, repeats } = decodeVersion(content.classes[0]!)
-  const bundle = () => streamBundle(upgrade, terminal)
+  const open = async (logged: LoggedUpgrade) => {
+    const upgrade = code.open((await connection.upgrade(logged.hash)).envelope, adviseOnLostRollback(status, logged))
+    trust.openEntry(upgrade.envelope.bytes)
+    return upgrade
+  }
   const build = (manifest: Manifest, restored: number, source: RestoringRollback['source']): RestoringRollback => {
     const hosts = listBetween(status, object, restored, manifest.version)
     return { object, manifest, restored, hosts, source }
   }
-  const restored = decodeVersion(content.classes[0]!).restoreTo
-  if (restored !== undefined) return build(content, restored, { hash: logged.hash })
-  if (content.classes.length > 1 || !isFromServiceFile(kind)) throw refuseOtherKind(status, logged)
-  if (kind === 'rollback') {
-    await checkRepeatable(connection, code, status, logged, named)
-    const manifest = withRestore(repeatRollback(status, logged, upgrade), repeats!)
-    return { ...build(manifest, repeats!, { bundle }), plainRollback: logged.version }
-  }
-  const isLast = logged === status.log.at(-1)
-  const after = isLast ? undefined : { ...status.head, classes: [content.classes[0]!.to] }
-  const packed = await readPackedRollback({ upgrade: upgrade.envelope, bundle: bundle(), after })
-  const earlier = packed && decodeVersion(packed.manifest.classes[0]!).repeats
-  if (packed === undefined || earlier === undefined) throw refuseOtherKind(status, logged)
-  // The status knows what the rollback restores only if its peer has the bundle.
-  const log = status.log.map((one) => (one === logged ? { ...one, supersedes: earlier + 1 } : one))
-  const choice = checkRestorable({ ...status, log }, object, earlier, { named, force: options.force })
-  if (!isLast && named === undefined) checkAppended(status, logged, name!, options)
-  // A host that waits for kept data has no way around the undone release.
-  if (!isLast) checkAppendable(status, object, choice, true)
-  return build(withRestore(packed.manifest, earlier), earlier, { bundle: () => [packed.code] })
-}
+  const sent = await open(findAwaited(status, object) ?? newest)
+  const { restoreTo } = decodeVersion(sent.envelope.content.classes[0]!)
+  if (restoreTo !== undefined && chooseRestored(status, object, named, restoreTo) === restoreTo)
+    return build(sent.envelope.content, restoreTo, { hash: sent.envelope.hash })
 
-/** @throws Refusal unless a rollback that has been sent is the packed one, and can be sent again with the kept data */
-async function checkRepeatable(
-  connection: Connection,
-  code: FleetCode,
-  status: Status,
-  rollback: LoggedUpgrade,
-  named: number | undefined
-): Promise<void> {
-  const { object } = rollback.classes[0]!
-  const undone = listVersionsOf(status, object).findLast(({ version }) => version < rollback.version)!
-  const upgrade = code.open((await connection.upgrade(undone.hash)).envelope)
-  const record = (await upgrade.isLost()) ? undefined : await readRecord(upgrade)
-  const known = withRecord(status, undone.version, record)
-  if (named !== undefined && originOf(status, named) !== originOf(status, rollback.version))
-    throw refuseUnpackedRestore(status, named)
-  if (isBuiltRollback(known, rollback)) throw refuseUnpackedRestore(status, rollback.version)
+  const upgrade = sent.envelope.hash === newest.hash ? sent : await open(newest)
+  const { classes } = upgrade.envelope.content
+  const { kind, repeats } = decodeVersion(classes[0]!)
+  if (classes.length > 1 || !isFromServiceFile(kind)) throw refuseOtherKind(status, newest)
+  if (kind === 'rollback' && originOf(status, named ?? newest.version) === originOf(status, newest.version)) {
+    const restored = chooseRestored(status, object, named === newest.version ? undefined : named, repeats!)
+    const manifest = withRestore(withoutRestore(repeatRollback(status, newest, upgrade)), restored)
+    const rollback = build(manifest, restored, { bundle: () => streamBundle(upgrade, terminal) })
+    return restored === repeats ? { ...rollback, plainRollback: newest.version } : rollback
+  }
+  const request = { named, force: options.force, restoresData: true }
+  const prepared = (await prepareRollback({ connection, trust, code, terminal }, status, upgrade, request))!
+  const isLast = newest === status.log.at(-1)
+  if (!isLast && named === undefined) checkAppended(status, newest, name!, options)
+  // A host that waits for kept data has no way around the undone release.
+  if (!isLast) checkAppendable(status, object, prepared.choice, true)
+  const chosen = prepared.choice.isPacked
+    ? decodeVersion(prepared.manifest.classes[0]!).repeats
+    : prepared.choice.target.version
+  if (chosen === undefined) throw refuseOtherKind(status, newest)
+  const restored = chooseRestored(status, object, named, chosen)
+  return build(withRestore(prepared.manifest, restored), restored, { bundle: () => [prepared.code] })
 }
 
 function refuseOtherKind(status: Status, { version }: LoggedUpgrade): Refusal {

@@ -17,12 +17,11 @@ import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { keepsDataOf } from '../../../peer/status/applications/kept-copies.ts'
-import { findRestoredBy, hasBegunRun } from '../../../peer/status/applications/served-releases.ts'
+import { hasBegunRun } from '../../../peer/status/applications/served-releases.ts'
 import { listVersionsOf, nameRelease, stepToReturn } from '../../../peer/status/remedies/rollback-choice.ts'
 import { findMembers, showsReversible } from '../../../peer/status/remedies/server-rollback.ts'
 import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../peer/status/report/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../peer/status/report/status.ts'
-import { originOf } from '../../../peer/status/report/status-evidence.ts'
 
 /**
  * - `safe`: the host starts the old code without `revert`, or still runs that code.
@@ -194,16 +193,11 @@ export function describeKeptState(status: Status, object: string, version: numbe
   return `${hosts} the state from before the migration in ${path} of the data directory until ${until}`
 }
 
-/** Whether a rollback has another target than the one that was packed with the release before it. */
-export function isBuiltRollback(status: Status, { version, restores, classes }: LoggedUpgrade): boolean {
-  if (restores === undefined) return false
-  const undone = listVersionsOf(status, classes[0]!.object).findLast((one) => one.version < version)!
-  const packed = undone.application === 'release' ? findRestoredBy(status, undone) : undefined
-  return packed === undefined || originOf(status, packed.version) !== originOf(status, restores)
-}
-
-/** Offers the return to the data that hosts have kept from before a version, if some host has any. */
-export function offerRestore(status: Status, upgrade: LoggedUpgrade, when: string): Remedy {
+/**
+ * Offers the return to the data that hosts have kept from before a version, if some host has any.
+ * @param isNamed whether the command needs `--to`, because it would otherwise choose another version
+ */
+export function offerRestore(status: Status, upgrade: LoggedUpgrade, when: string, isNamed = false): Remedy {
   const { version, classes } = upgrade
   const { object, name } = classes[0]!
   // The hosts keep no copy of a shared database.
@@ -211,10 +205,11 @@ export function offerRestore(status: Status, upgrade: LoggedUpgrade, when: strin
   const sharesDatabase = listVersionsOf(status, object).some(
     (one) => one.version > since && one.migrateOnce !== undefined
   )
-  if (sharesDatabase || isBuiltRollback(status, upgrade)) return []
+  if (sharesDatabase) return []
   const restored = listVersionsOf(status, object).findLast((one) => one.version <= since)?.version ?? since
   const isKept = findMembers(status, object).some((host) => keepsDataOf(host, object, restored))
-  const restore = step('return to the kept data, which gives up the later writes', upstart`undo ${name} --restore-data`)
+  const command = isNamed ? upstart`undo --to ${restored} --restore-data` : upstart`undo ${name} --restore-data`
+  const restore = step('return to the kept data, which gives up the later writes', command)
   return isKept ? [option('roll-back', when, restore)] : []
 }
 
@@ -270,8 +265,12 @@ export function listSchemaChanges(
 export function listDataRisks(status: Status, undone: LoggedUpgrade, outlook: UndoOutlook): string[] {
   const withRestore = (risk: string | undefined, when: string): string[] => {
     if (risk === undefined) return []
-    const restore =
-      outlook.choice?.isPacked === false ? [] : offerRestore(status, { ...undone, version: outlook.first }, when)
+    const restore = offerRestore(
+      status,
+      { ...undone, version: outlook.first },
+      when,
+      outlook.choice?.isPacked === false
+    )
     return [restore.length === 0 ? risk : `${risk}; ${formatRemedy(restore)}`]
   }
   const untried = describeUnrehearsed(outlook, undone.version) ?? describeUntried(status, undone, outlook)
@@ -290,8 +289,7 @@ export function objectToUnattended(status: Status, undone: LoggedUpgrade, outloo
     choice?.isPacked === false ? stepToReturn(status, choice.target.version) : step('roll back', upstart`undo ${name}`)
   const dropped = describeDroppedData(outlook)
   if (dropped !== undefined) {
-    const restore =
-      choice?.isPacked === false ? [] : offerRestore(status, { ...undone, version: first }, 'if it needs them')
+    const restore = offerRestore(status, { ...undone, version: first }, 'if it needs them', choice?.isPacked === false)
     return new Refusal('NotConfirmed', dropped, {
       fix: [...restore, option('roll-back', 'if it works without them', rollBack)]
     })

@@ -19,6 +19,7 @@ import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../peer/bund
 import { passWithCurrentData } from '../../../peer/status/applications/kept-copies.ts'
 import { offerDiscard } from '../../../peer/status/remedies/peer-remedies.ts'
 import { nameRelease } from '../../../peer/status/remedies/rollback-choice.ts'
+import { findMembers } from '../../../peer/status/remedies/server-rollback.ts'
 import { replaceVersion } from '../../../peer/status/remedies/version-remedies.ts'
 import type { Status } from '../../../peer/status/report/status.ts'
 import { FleetCode } from '../../authoring/fleet-code.ts'
@@ -77,7 +78,7 @@ export async function restoreData(
     const survey = await surveyCoverage(ask, status, rollback)
     // The refusal comes before the confirmation, and before only some hosts have been covered.
     checkRoom(status, { what: 'restore', role: 'targets' }, Math.ceil(survey.covered.length / MAX_RESTORED_COPIES))
-    for (const line of describeSurvey(survey)) printMessage(terminal, line)
+    for (const line of [...describeSurvey(survey), ...describeOlder(status, rollback)]) printMessage(terminal, line)
     if (options.yes !== true) await confirm(terminal, name, options)
     const signed = await sign(await connection.trust(), rollback, survey, options)
     const json = describeJson(rollback, survey, signed)
@@ -114,12 +115,36 @@ export async function surveyCoverage(ask: AskHost, status: Status, rollback: Res
       hosts.length === 0
         ? `no host runs ${object} on the data of an undone version, so there is nothing to restore`
         : `no ${ordered.length > 0 ? 'further ' : ''}host can return to the data of version ${restored} of ${object}: ${formatSome(reasons)}`
-    throw new Refusal('NoKeptData', problem, { fix: adviseWithoutData(status, rollback) })
+    throw new Refusal('NoKeptData', problem, {
+      fix: [...offerOlder(status, rollback), ...adviseWithoutData(status, rollback)]
+    })
   }
   const staysOnOldCode = (peer: string): boolean =>
     hosts.some((one) => one.peer === peer && one.objects[object]!.version === plainRollback)
   const settled = uncovered.filter(({ peer }) => staysOnOldCode(peer))
   return { covered, uncovered: uncovered.filter((one) => !settled.includes(one)), settled, ordered }
+}
+
+/** The damage may be older than the version that is restored. */
+function offerOlder(status: Status, { object, restored }: RestoringRollback): Remedy {
+  const states = findMembers(status, object).flatMap(({ previousStates = [] }) => previousStates)
+  const older = states.filter((one) => one.object === object && one.version < restored)
+  return [...new Set(older.map(({ version }) => version))]
+    .sort((a, b) => b - a)
+    .map((version) =>
+      option(
+        'roll-back',
+        `for the older data of ${nameRelease(status, version)}`,
+        step('run', upstart`undo --to ${version} --restore-data`)
+      )
+    )
+}
+
+function describeOlder(status: Status, rollback: RestoringRollback): string[] {
+  const offers = offerOlder(status, rollback).map((one) => `  ${formatOption(one)}`)
+  return offers.length === 0
+    ? []
+    : [`If the data of version ${rollback.restored} is already damaged, older data is kept too:`, ...offers]
 }
 
 function adviseWithoutData(status: Status, { hosts, object, manifest, source }: RestoringRollback): Remedy {
@@ -137,9 +162,18 @@ function adviseWithoutData(status: Status, { hosts, object, manifest, source }: 
 }
 
 /** A script cannot be asked, so it has to pass the flag. @throws Refusal NotConfirmed */
-async function confirm(terminal: Terminal, name: string | undefined, { append }: UndoOptions): Promise<void> {
+async function confirm(
+  terminal: Terminal,
+  name: string | undefined,
+  { append, to, force }: UndoOptions
+): Promise<void> {
   if ((await askYesOrNo(terminal, 'Give up these writes?')) === true) return
-  const words = [...(name === undefined ? [] : [name]), ...(append === true ? ['--append'] : [])]
+  const words = [
+    ...(name === undefined ? [] : [name]),
+    ...(to === undefined ? [] : ['--to', to]),
+    ...(append === true ? ['--append'] : []),
+    ...(force === true ? ['--force'] : [])
+  ]
   throw new Refusal('NotConfirmed', 'nothing was sent, because giving up these writes was not confirmed', {
     fix: advise('roll-back', 'to give them up, run', upstart`undo ${words} --restore-data --yes`)
   })

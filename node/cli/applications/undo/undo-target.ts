@@ -37,6 +37,8 @@ export interface UndoRequest {
   /** The version that `--to` names. */
   named?: number | undefined
   force?: boolean | undefined
+  /** Whether the hosts return to their earlier data too. */
+  restoresData?: boolean
 }
 
 const SEE_HISTORY: Remedy = advise('inspect', 'see which releases can be returned to', upstart`history`)
@@ -191,13 +193,15 @@ function refuseUnforced(
   status: Status,
   newest: LoggedUpgrade,
   choice: ChosenRollback,
-  { named }: UndoRequest
+  { named, restoresData }: UndoRequest
 ): Refusal {
   const { target, isPacked } = choice
   const [objection] = choice.objections as [RollbackObjection]
   const { name, object } = newest.classes[0]!
   const release = nameRelease(status, target.version)
-  const command = named === undefined ? upstart`undo ${name} --force` : upstart`undo --to ${target.origin} --force`
+  const flags = restoresData === true ? ['--restore-data', '--force'] : ['--force']
+  const to = restoresData === true ? named : target.origin
+  const command = named === undefined ? upstart`undo ${name} ${flags}` : upstart`undo --to ${to!} ${flags}`
   const force = (when: string): RemedyOption => option('force', when, step('roll back', command))
   const isAboutStanding = ({ cause }: RollbackObjection): boolean => cause === 'faulty' || cause === 'withdrawn'
   if (isAboutStanding(objection))
@@ -226,7 +230,7 @@ function refuseUnforced(
   return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}${also}`, {
     fix: [
       replaceVersion(status, newest.version, 'to keep the current data'),
-      ...(isPacked ? offerRestore(status, first, 'if you need the old code') : []),
+      ...offerRestore(status, first, 'if you need the old code', !isPacked),
       force(`if the rollback to ${release}, with any "revert" command, works on that data after all`),
       option('repair', 'otherwise', step('restore a backup'))
     ]
@@ -247,38 +251,13 @@ export function decideUndo(
   const choice = chooseRollback(readRollbackEvidence(status, object, facts), request.named)
   if (choice.outcome === 'is restored') return undefined
   if (choice.outcome !== 'chosen') throw refuseChoice(status, newest, choice)
-  if (choice.objections.length > 0 && request.force !== true) throw refuseUnforced(status, newest, choice, request)
-  return choice
-}
-
-/**
- * Returns the packed rollback, which is the only one that can restore kept data. The finding of a rehearsal is no objection here,
- * because it concerns the data that the hosts give up.
- * @param packed the version that the packed rollback restores
- * @throws Refusal if the operator means another release, or if that code needs `--force`
- */
-export function checkRestorable(status: Status, object: string, packed: number, request: UndoRequest): ChosenRollback {
-  const newest = listVersionsOf(status, object).at(-1)!
-  const named = request.named ?? (request.force === true ? packed : undefined)
-  const choice = chooseRollback(readRollbackEvidence(status, object, { hasPacked: true, hasCode: () => true }), named)
-  if (choice.outcome !== 'chosen') throw refuseChoice(status, newest, choice)
-  if (!choice.isPacked) throw refuseUnpackedRestore(status, choice.target.version)
-  const isAboutKeptData = (one: RollbackObjection): boolean =>
+  // The finding of a rehearsal concerns the data that a restore gives up. A shared database stays as it is.
+  const isAboutGivenUpData = (one: RollbackObjection): boolean =>
     one.cause === 'failed in rehearsal' && findLogged(status, one.after)!.migrateOnce === undefined
-  const objections = choice.objections.filter((one) => !isAboutKeptData(one))
+  const objections = choice.objections.filter((one) => request.restoresData !== true || !isAboutGivenUpData(one))
   if (objections.length > 0 && request.force !== true)
     throw refuseUnforced(status, newest, { ...choice, objections }, request)
   return choice
-}
-
-export function refuseUnpackedRestore(status: Status, target: number): Refusal {
-  const problem = `--restore-data cannot return to ${nameRelease(status, target)}, because it works only with the rollback that was packed with the newest release`
-  return new Refusal('NoKeptData', problem, {
-    fix: [
-      option('roll-back', 'to keep the current data', stepToReturn(status, target)),
-      option('repair', 'otherwise', step('restore a backup'))
-    ]
-  })
 }
 
 /**

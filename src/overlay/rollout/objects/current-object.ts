@@ -152,7 +152,10 @@ export class CurrentObject {
     const { state, host, server } = this.#owner
     const { object, current, futures } = state
     if (current === null) return false
-    if (decodeVersion(upgrade).repeats !== current.version || this.#restartsFor === entry.hash) return false
+    const { repeats, restoreTo = current.version } = decodeVersion(upgrade)
+    if (repeats !== current.version || this.#restartsFor === entry.hash) return false
+    // The rollback may return to the data of an earlier version with the same code.
+    if (restoreTo < current.version) return false
     if (this.service !== 'serving' || server !== undefined) return false
     const { schema } = host.log
     const running = schema.at(object, current.version)

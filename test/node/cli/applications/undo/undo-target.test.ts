@@ -4,7 +4,6 @@ import { describeChoice } from '../../../../../node/cli/applications/undo/undo-n
 import { listDataRisks, offerRestore } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
 import {
   checkAppendable,
-  checkRestorable,
   decideUndo,
   findNamedVersion,
   type UndoRequest
@@ -306,10 +305,10 @@ describe('L31 --restore-data', () => {
     return offerRestore(status, status.log.at(-1)!, '').length > 0
   }
 
-  it('is offered neither for a shared database nor after a built rollback', () => {
+  it('is offered after any rollback, but not for a shared database', () => {
     assert.deepEqual([isOffered([GOOD, GOOD]), isOffered([GOOD, UNDONE, rollbackTo(1)])], [true, true])
     assert.deepEqual([isOffered([GOOD, migrating(2)]), isOffered([GOOD, migrating(2), rollbackTo(1)])], [false, false])
-    assert.equal(isOffered([GOOD, UNDONE, UNDONE, rollbackTo(1)]), false)
+    assert.equal(isOffered([GOOD, UNDONE, UNDONE, rollbackTo(1)]), true)
   })
 
   it('is offered only if a host keeps the data of the version that the rollback restores', () => {
@@ -334,13 +333,17 @@ describe('L31 --restore-data', () => {
     assert.doesNotMatch(formatRemedy(leaveVersion(afterFailure({}), 3, null)), /undo --to/)
   })
 
-  it('works only with the packed rollback, whose finding about the migrated data does not matter', () => {
+  it('works with any earlier release, and a finding about the migrated data does not matter', () => {
+    const restore = (status: Status, request: UndoRequest) =>
+      decide(status, { ...request, restoresData: true })!.target.version
     const status = statusOf([GOOD, GOOD, { irreversible: 3 }], 3)
-    for (const named of [undefined, 2]) assert.equal(checkRestorable(status, NAME, 2, { named }).target.version, 2)
-    assert.throws(() => checkRestorable(status, NAME, 2, { named: 1 }), { code: 'NoKeptData' })
+    assert.deepEqual(
+      [undefined, 2, 1].map((named) => restore(status, { named })),
+      [2, 2, 1]
+    )
     const afterFault = statusOf([GOOD, FAULTY, GOOD], 3)
-    assert.throws(() => checkRestorable(afterFault, NAME, 2, {}), { code: 'NoKeptData' })
-    assert.throws(() => checkRestorable(afterFault, NAME, 2, { named: 2 }), { kind: 'NoRollback' })
-    assert.equal(checkRestorable(afterFault, NAME, 2, { force: true }).target.version, 2)
+    assert.equal(restore(afterFault, {}), 1)
+    assert.throws(() => restore(afterFault, { named: 2 }), /undo --to 2 --restore-data --force/)
+    assert.equal(restore(afterFault, { named: 2, force: true }), 2)
   })
 })
