@@ -15,6 +15,7 @@ import { Applications } from './applications/daemon/applications.ts'
 import { spareCodeOf } from './applications/spare-code.ts'
 import { publishPatches } from './hosts/daemon/patch-reports.ts'
 import { watchTurns } from './hosts/daemon/turn-watch.ts'
+import { isNamedByProblem, LaterComparisonService } from './recovery/daemon/later-comparison-service.ts'
 import { Recoveries } from './recovery/daemon/recoveries.ts'
 import { RehearsalService } from './rehearsal/daemon/rehearsal-service.ts'
 import { StateGuard } from './rescue/state-guard.ts'
@@ -54,9 +55,12 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
   const servers = new Servers(below)
   const writersOf = (object: string) => applications.writersOf(object)
   const stateGuard = new StateGuard({ ...below, objects, writersOf, unitOf: (object) => servers.unitOf(object) })
+  // The objects start, and their earlier states are swept, before the other layers exist.
+  site.previous!.protect((state) => isNamedByProblem(below.core, state))
   const returning = new Map<string, ReturningService>()
   const stopTasks: (() => void)[] = []
   let rehearsals: RehearsalService
+  let later: LaterComparisonService
   let adoptions: AdoptionRequests
   let recoveries: Recoveries
   return {
@@ -88,14 +92,21 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
     listFindings: () => rehearsals.details(),
     onComposed: (listeners) => {
       const composed = { ...below, objects: objects() }
-      rehearsals = new RehearsalService({ ...composed, writersOf, calls: calls(), previous: site.previous }, () =>
-        annex.publishChanges()
+      const rehearsing = { ...composed, writersOf, calls: calls(), previous: site.previous! }
+      rehearsals = new RehearsalService(
+        rehearsing,
+        () => annex.publishChanges(),
+        () => later.details()
       )
       recoveries = new Recoveries({ ...composed, writersOf, previous: site.previous! })
       upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
       annex.addFields(() => rehearsals.space.poll())
       annex.addFields(() => rehearsals.poll())
       annex.addFields(() => rehearsals.pollPrograms())
+
+      later = new LaterComparisonService(rehearsing, rehearsals)
+      upcalls.on('compareLater', (effect) => later.perform(effect))
+      below.problems.add(() => later.problems())
 
       adoptions = new AdoptionRequests({ ...composed, listeners, returning, data: options.data, log: options.log })
       upcalls.on('settled', () => adoptions.onSettled())
@@ -114,6 +125,7 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
       for (const stop of stopTasks) stop()
     },
     finishCommands: (boundMs) => applications.finishCommands(boundMs),
-    close: (objectsClosed) => Promise.all([rehearsals.close(), recoveries.close(), applications.close(objectsClosed)])
+    close: (objectsClosed) =>
+      Promise.all([later.close(), rehearsals.close(), recoveries.close(), applications.close(objectsClosed)])
   }
 }

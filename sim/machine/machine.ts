@@ -325,6 +325,12 @@ export class Machine implements ObservedMachine, HostContext {
         return this.#context.timers.set(this.index, effect.at - this.#context.originMs - this.startSkewMs)
       case 'rehearsal':
         return this.#rehearse(effect)
+      case 'compare-later': {
+        // Simulated objects blank no data.
+        const { object, number, request } = effect
+        if (request !== undefined) this.#completeLater({ type: 'compared-later', object, number, blankings: [] })
+        return
+      }
       case 'smoke-test': {
         // Simulated hosts run no commands, so the test finds nothing.
         const { object, number, step } = effect

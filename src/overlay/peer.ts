@@ -45,6 +45,7 @@ type ObjectEvent = EventOf<
   | 'quarantined'
   | 'readiness'
   | 'rehearsal'
+  | 'compared-later'
   | 'smoke-tested'
   | 'data-use'
 >
@@ -134,6 +135,7 @@ export class Peer {
       case 'quarantined':
       case 'readiness':
       case 'rehearsal':
+      case 'compared-later':
       case 'smoke-tested':
       case 'data-use':
         return this.#onObjectEvent(event)
@@ -277,6 +279,8 @@ export class Peer {
         return object?.server?.onReadiness(event, this.#now)
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)
+      case 'compared-later':
+        return object && this.#releases.laterComparisons?.onCompared(object, event, this.#now)
       case 'smoke-tested':
         return object && this.#releases.onSmokeTested(object, event, this.#now)
       default:

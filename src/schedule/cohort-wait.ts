@@ -46,6 +46,8 @@ export interface PublishedCalls {
   served(peer: string): number
   /** Returns the number of requests for the health path. @default 0 */
   probes?(peer: string): number
+  /** Whether the peer has yet to compare its data at the end of its soak (L58). @default false */
+  isComparing?(peer: string): boolean
 }
 
 export interface CohortRules {
@@ -54,6 +56,7 @@ export interface CohortRules {
   /** The fraction of each cohort that must run the version, in millionths. */
   readonly success: number
   readonly soakMs: number
+  readonly isComparing?: PublishedCalls['isComparing']
   /** The number of calls that the last cohort must have served in total, and the numbers that its peers have published. */
   readonly minimum?: { readonly calls: number; readonly published: PublishedCalls } | undefined
   /**
@@ -128,11 +131,19 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     return waits(without(progress, counting), `waits for ${awaited}; ${sayUnsettled(isCutOff)}`)
   if (last.judged.length === 0) return { go: true, progress }
   if (rules.areIndependent === true) progress = restartForOthers(progress, last, path, counting)
-  progress = countTime({ progress, passedMs }, path, counting, rules.soakMs, SOAK)
-  const leftMs = rules.soakMs - Math.max(progress[path]!, creditMs)
+  const comparing = last.judged.filter(({ peer }) => rules.soakMs > 0 && rules.isComparing?.(peer))
+  // A canary that has gone offline unnoticed would never finish.
+  const longestMs = rules.soakMs + (comparing.length > 0 ? PATIENCE_MS : 0)
+  progress = countTime({ progress, passedMs }, path, counting, longestMs, SOAK)
+  const soakedMs = Math.max(progress[path]!, creditMs)
+  const leftMs = rules.soakMs - soakedMs
   if (leftMs > 0) {
     const soak = `soaks until ${formatTime(now + leftMs)}, ${formatDuration(rules.soakMs)} in all`
     return withFacts(waits(progress, `${awaited}; ${soak}`, leftMs), { until: now + leftMs })
+  }
+  if (soakedMs < longestMs) {
+    const sentence = `${awaited}; soaks until ${peersInReason(comparing[0]!.peer)} has compared its data again`
+    return waits(progress, sentence, longestMs - soakedMs, comparing)
   }
   const { minimum } = rules
   const running = last.judged.filter((one) => one.state === 'runs')

@@ -107,6 +107,7 @@ export interface Culprit {
  * `shared-…` means that peers on the old version are affected too. `no-baseline` means that most calls fail, but there are no
  * earlier calls to compare with. `route` means that one route of an application fails, which any visitor may have caused.
  * `code` means that an adapter of the version fails, or that the version calls a method that does not exist.
+ * `blanking` means that a host has lost values after its commit, which halts even without a guard.
  */
 export type HaltCause =
   | 'rolled-back'
@@ -118,6 +119,7 @@ export type HaltCause =
   | 'no-baseline'
   | 'route'
   | 'code'
+  | 'blanking'
 
 export interface Halt {
   readonly cause: HaltCause

@@ -119,6 +119,8 @@ export interface HaltingFinding extends Pick<RankedFinding, 'id' | 'rank'> {
 export interface RehearsalLists {
   readonly findings: readonly HaltingFinding[]
   readonly notCompared: readonly string[]
+  /** The real names of the columns and fields in which the comparison has seen most values change. They are never published (L58). */
+  readonly changed?: readonly string[] | undefined
 }
 
 /** Returns the released fields of a result that these findings halt. */

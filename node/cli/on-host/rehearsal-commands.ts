@@ -5,7 +5,7 @@
 
 import { access } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatOption, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { rankedFindingSchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { unreadable } from '../../base/os/system-errors.ts'
 import { acceptFindings } from '../../peer/status/remedies/remedies.ts'
@@ -47,19 +47,30 @@ export async function showFindings(
       ? await readLocalFindings(options.data)
       : await (await import('../monitoring/remote-findings.ts')).readRemoteFindings(connect, peer, options)
   return {
-    json: { rehearsals, remedy: rehearsals.flatMap(remedyFor) },
-    text: rehearsals.flatMap(describeDetails).join('\n') || NONE
+    json: { rehearsals, remedy: rehearsals.flatMap((one) => remedyFor(one, peer)) },
+    text: rehearsals.flatMap((one) => describeDetails(one, peer)).join('\n') || NONE
   }
 }
 
-function remedyFor({ version, findings }: RehearsalDetails): Remedy {
+function remedyFor({ object, version, findings, recovery }: RehearsalDetails, host: string | undefined): Remedy {
+  if (recovery !== undefined) {
+    const { from } = recovery
+    const only = recovery.only.flatMap((item) => ['--only', item])
+    const command =
+      host === undefined
+        ? upstart`recover ${object} --host HOST --from ${from} ${only}`
+        : upstart`recover ${object} --host ${host} --from ${from} ${only}`
+    const repair = option('repair', 'if the values are needed', step('put them back', command))
+    const accept = option('accept', 'if they were meant to be cleared', step('accept that', upstart`accept ${version}`))
+    return from === '' ? [accept] : [repair, accept]
+  }
   const halting = findings.flatMap(({ id, rank, halts }) =>
     halts ? (rankedFindingSchema.safeParse({ id, rank }).data ?? []) : []
   )
   return acceptFindings({ version }, halting, true)
 }
 
-function describeDetails(details: RehearsalDetails): string[] {
+function describeDetails(details: RehearsalDetails, host: string | undefined): string[] {
   const { object, version, compared, counts, findings, failures, firstFailure, skipped, ignored } = details
   const indented = (texts: readonly string[]): string[] => texts.map((text) => text.replaceAll(/^/gm, '    '))
   return [
@@ -74,6 +85,6 @@ function describeDetails(details: RehearsalDetails): string[] {
     ...(details.output?.length ? ['  output of the new version:', ...indented(details.output)] : []),
     ...skipped.map((one) => `  not compared: ${one}`),
     ...(ignored.length === 0 ? [] : [`  ignored, because they differ between two runs: ${ignored.join(', ')}`]),
-    ...remedyFor(details).map((one) => `  ${formatOption(one)}`)
+    ...remedyFor(details, host).map((one) => `  ${formatOption(one)}`)
   ]
 }

@@ -6,6 +6,7 @@ import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
 import { countdown } from '../../peer/process-protocol/deadlines.ts'
+import { listBlankings } from '../../peer/status/problems/blanking-kinds.ts'
 import { offerAcceptance, offerHasten } from '../../peer/status/remedies/remedies.ts'
 import { nameOf } from '../../peer/status/report/peer-status.ts'
 import {
@@ -53,6 +54,8 @@ export function acceptAll(subject: Subject, making: Making): Content | Settled {
   const { status, hash, version } = subject
   const halting = listHalting(status, version)
   const ids = listOpenFindings(halting).map(({ id }) => id)
+  const blanked = listBlankings(status, version).ids
+  if (blanked.length > 0) return acceptSome(subject, [...new Set([...ids, ...blanked])], making)
   // Another host may lose other data, and the rehearsal of a shared database may be yet to come. Neither must be accepted unseen.
   const isOfData = halting.some(({ result }) => result.level === 'data')
   const hasDatabase = status.log.some((one) => one.hash === hash && one.rehearsesDatabase)
@@ -94,7 +97,7 @@ function expandSetName(status: Pick<Status, 'peers'>, version: number, name: str
       const ids = findings.slice(at, at + count).map(({ id }) => id)
       if (nameSet(ids) === name) return ids
     }
-  return undefined
+  return listBlankings(status, version).ofHosts.find((ids) => nameSet(ids) === name)
 }
 
 /** Replaces the name of a set with the ids of its findings. */
@@ -106,11 +109,17 @@ export function expandSetNames(status: Pick<Status, 'peers'>, version: number, i
 /** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
 function acceptSome({ status, hash, version }: Subject, ids: string[], making: Making): Content | Settled {
   const rehearsals = listRehearsals(status, version)
-  const known = rehearsals.flatMap(({ result }) => result.ranked ?? [])
+  const blanked = listBlankings(status, version)
+  const known = [
+    ...rehearsals.flatMap(({ result }) => result.ranked ?? []),
+    ...blanked.ids.map((id): RankedFinding => ({ id, rank: 'data' }))
+  ]
   const unknown = ids.filter((id) => !known.some((one) => one.id === id))
-  const isCut = rehearsals.some(
-    ({ result: { totals, ranked = [] } }) => totals !== undefined && ranked.length < totals.open + totals.accepted
-  )
+  const isCut =
+    blanked.isCut ||
+    rehearsals.some(
+      ({ result: { totals, ranked = [] } }) => totals !== undefined && ranked.length < totals.open + totals.accepted
+    )
   const command = { what: 'accept', target: hash, ids } as const
   if (isCut ? unknown.some(isSetName) : unknown.length > 0) {
     const offered = offerAcceptance(status, version)
@@ -159,7 +168,8 @@ export async function accept(
   const isSent = made.json['injected'] === true
   if (!isSent && made.json['already'] !== true) return made
   const { status, version } = subject
-  const accepted = ids ?? listOpenFindings(listHalting(status, version)).map(({ id }) => id)
+  const open = listOpenFindings(listHalting(status, version)).map(({ id }) => id)
+  const accepted = ids ?? [...new Set([...open, ...listBlankings(status, version).ids])]
   const oldCode = warnOfOldCode(status, version)
   const columns = terminal.columns?.() || Number.POSITIVE_INFINITY
   const warning =
@@ -196,7 +206,8 @@ export async function awaitConfirmation(
 ): Promise<void> {
   await pollOutcome(connect, { ...options, for: Math.min(options.for, CONFIRMATION_MS) }, terminal, (status) => {
     const reachable = listHalting(status, version).filter(({ peer }) => !peer.missed)
-    const isOpen = listOpenFindings(reachable).some(({ id }) => ids.includes(id))
+    const open = [...listOpenFindings(reachable).map(({ id }) => id), ...listBlankings(status, version).ids]
+    const isOpen = open.some((id) => ids.includes(id))
     return {
       outcome: isOpen ? undefined : 'done',
       text: 'waiting for the peers to confirm the acceptance',

@@ -13,6 +13,7 @@ import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isRunHalted } from '../../peer/status/applications/migration-runs.ts'
+import { listBlankings } from '../../peer/status/problems/blanking-kinds.ts'
 import { peerArgument } from '../../peer/status/remedies/peer-remedies.ts'
 import { findNewestOf, replaceVersion } from '../../peer/status/remedies/version-remedies.ts'
 import { isAcceptable, isGone, nameIn, nameOf } from '../../peer/status/report/peer-status.ts'
@@ -125,8 +126,11 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
   const accepted = findAccepted(command, status)
+  const upgrade = accepted ?? log.find(({ hash }) => hash === target)
+  // Values stay blank after their version has ended, and these two commands end that problem.
+  const isBlanked = upgrade !== undefined && listBlankings(status, upgrade.version).ids.length > 0
+  if (isBlanked && (what === 'accept' || what === 'retry')) return ACTS
   if (accepted !== undefined) return effectUnlessEnded(status, accepted)
-  const upgrade = log.find(({ hash }) => hash === target)
   // An emergency abort may reach this peer before the upgrade does, so the abort is always sent.
   if (upgrade === undefined)
     return what === 'abort' || fork.some(({ hash }) => hash === target)

@@ -201,7 +201,12 @@ export async function findObstacles(
 }
 
 /** The kinds of failures that `accept` either clears or reports by itself. */
-const ACCEPTED = new Set<ObstacleKind>(['rehearsal-finding', 'rehearsal-incomplete', 'comparison-incomplete'])
+const ACCEPTED = new Set<ObstacleKind>([
+  'rehearsal-finding',
+  'rehearsal-incomplete',
+  'comparison-incomplete',
+  'blanked'
+])
 /** The kinds of failures that `migrate-again` clears. */
 const MIGRATED_AGAIN = new Set<ObstacleKind>(['migration-failed', 'migration-unknown', 'migration-hand-over'])
 /** The kinds of failures that a retry clears. */

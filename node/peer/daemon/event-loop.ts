@@ -54,6 +54,7 @@ export interface Upcalls {
   /** The core starts or stops a run of `migrateOnce`. */
   migrateOnce: [effect: Extract<Effect, { type: 'migrate-once' }>]
   /** The core starts or stops the smoke test of a release. */
+  compareLater: [effect: Extract<Effect, { type: 'compare-later' }>]
   smokeTest: [effect: Extract<Effect, { type: 'smoke-test' }>]
   /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]
@@ -341,6 +342,8 @@ export class EventLoop {
         return void upcalls.emit('rehearsal', effect)
       case 'migrate-once':
         return void upcalls.emit('migrateOnce', effect)
+      case 'compare-later':
+        return void upcalls.emit('compareLater', effect)
       case 'smoke-test':
         return void upcalls.emit('smokeTest', effect)
       case 'ask-schedule':

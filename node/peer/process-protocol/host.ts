@@ -345,6 +345,7 @@ export interface TransformProcess {
   readonly isHandWritten?: boolean
   /** Whether the transform function, if there is one, only applies forms. Hosts without processes omit this method. */
   isDerived?(): Promise<boolean>
+  pids?(): Promise<number[]>
   /** What the transform function of an application has reported. It is known after `run`. */
   readonly outcome?: InPlaceOutcome | undefined
   /**
@@ -386,6 +387,7 @@ export interface FollowingCopy {
 export interface InspectingProcess {
   /** Calls the module's default export. */
   run(...args: (string | number | boolean | object | undefined)[]): Promise<unknown>
+  pids?(): Promise<number[]>
   kill(): Promise<void>
 }
 

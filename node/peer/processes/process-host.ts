@@ -351,6 +351,7 @@ export class ProcessHost implements ServerHost {
       get outcome() {
         return outcome
       },
+      pids: () => hosted.pids(),
       isDerived: async () => (await step(undefined, 'is-derived')) === true,
       copyAhead: (progress) => step(progress, 'copy-ahead'),
       copySnapshot: async (isLast) => reasonsSchema.parse(await step(undefined, 'copy-snapshot', isLast)),
@@ -512,6 +513,7 @@ export class ProcessHost implements ServerHost {
     await this.#ready(hosted, 'probe', module)
     return {
       run: (...args) => hosted.conversation.request('inspect', module, args),
+      pids: () => hosted.pids(),
       kill: () => hosted.kill('the inspection has finished')
     }
   }

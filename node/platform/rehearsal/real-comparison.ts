@@ -24,6 +24,13 @@ const countHalting = (findings: readonly Finding[]): number => findings.filter((
 const isFlawless = ({ findings, gaps }: Outcome): boolean =>
   countHalting(findings) === 0 && gaps.every(({ cause }) => cause === 'scope')
 
+/** Returns the names that `upstart recover --only` has for them. */
+function listChangedItems({ kind, unit, subject, fields, count, of }: Finding): string[] {
+  if (kind !== 'changed' || unit === 'file' || 2 * count <= of) return []
+  const name = subject || '*'
+  return fields.length === 0 ? [name] : fields.map((field) => `${name} ${field}`)
+}
+
 export interface ComparisonPlan extends Pick<InspectorInit, 'host'> {
   /** The directories of both attempts. They are only read, and no process may write to them during a comparison. */
   states: StatePair
@@ -64,6 +71,7 @@ export class RealComparison implements AsyncDisposable {
   readonly #mask: OutcomeMask
   /** The last comparison, with its real names, and before anything is excused. */
   #observed = NOTHING
+  #changed: string[] = []
   #failure: Leg['failure'] = null
   #ownChanges: readonly OwnChange[] = []
 
@@ -93,6 +101,7 @@ export class RealComparison implements AsyncDisposable {
     this.#failure = null
     try {
       this.#observed = await this.#inspector.runUntil(signal, 'compareReal', states, reading)
+      this.#changed = this.#observed.findings.flatMap(listChangedItems)
       if (this.#observed.isKept === false) await this.#judgeConverted(signal, roundTrip)
       else if (data !== undefined) await this.#excuseReverted(signal, roundTrip)
     } catch (error) {
@@ -100,6 +109,11 @@ export class RealComparison implements AsyncDisposable {
       if (!signal.aborted) this.#failure = { step: 'comparison of the data', reason: errorMessage(error), said: [] }
     }
     return await this.#report()
+  }
+
+  /** The real names of the columns and fields in which the last comparison has seen most values change, with or without an excuse. */
+  get changed(): readonly string[] {
+    return this.#changed
   }
 
   /** Copies the old data that seems to be lost, before the old version starts on it again. @throws NotInspected */

@@ -76,7 +76,9 @@ const safetyFields = {
   releases: lenient(releaseFactsSchema),
   /** For each object whose release has a smoke test, how that test stands on this host (SPEC L53). */
   smokeTests: lenient(byObjectSchema(smokeTestSchema)),
-  /** The failures of a version's adapters and outgoing calls on this peer (SPEC S68). */
+  /** For each object, the version whose soak lasts until this canary has compared its data again (SPEC L58). */
+  comparing: lenient(byObjectSchema(versionSchema)),
+  /** The failures of a version's adapters and outgoing calls on this peer, and the values that it has blanked (SPEC S68, L58). */
   codeFaults: lenient(codeFaultsSchema),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
   runs: lenient(runFactsSchema),

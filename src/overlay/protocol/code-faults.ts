@@ -46,6 +46,8 @@ export interface PublishedFault extends CodeFault {
   readonly retries: number
   /** An ended fault stays listed, because a peer that lists nothing may have been restored from a backup. */
   readonly hasEnded?: true | undefined
+  /** Whether the version has blanked `failed` values (L58). Release 0.12.0 reads that as failed calls, so its guard halts too. */
+  readonly isBlanking?: true | undefined
 }
 
 const countsSchema = z.object({ calls: count, failed: count })
@@ -59,6 +61,7 @@ export const codeFaultsSchema = z
       source: z.string().max(MAX_SOURCE_LENGTH),
       retries: count,
       hasEnded: z.literal(true).optional(),
+      isBlanking: z.literal(true).optional(),
       failed: count,
       adapter: z.object({ calls: count, before: countsSchema }).optional(),
       error: z.string().max(MAX_FAULT_LENGTH)

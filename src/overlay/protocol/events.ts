@@ -32,6 +32,7 @@ import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { CrashCause } from './annex-reports.ts'
 import type { AdaptedCalls, MissingCalls } from './code-faults.ts'
+import type { Blanking, LaterComparison } from './later-comparison.ts'
 import type { CrashingWorkers } from './lifecycle.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
@@ -366,6 +367,8 @@ export type Event =
       /** Replaces the result of a comparison during which another process has used the old state, and says which (Y41). */
       outdated?: string
     }
+  /** Completes a `compare-later` effect. `blankings` is absent if the comparison could not run. */
+  | { type: 'compared-later'; object: string; number: number; blankings?: readonly Blanking[] | undefined }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
   /** The run of a `smoke-test` effect has ended. It is `interrupted` if the peer has ended it, or could not admit it. */
@@ -569,6 +572,16 @@ export type Effect =
         /** Judges the last comparison again, once the next `start` has shown what the old version changes by itself. */
         | { step: 'control' }
         | { step: 'cancel' }
+    }
+  /**
+   * Compares a snapshot of the serving object with the state of version `from`, which `entry` has replaced (L58). A `compared-later`
+   * event follows, unless an effect with the same number and without a request cancels it. Only a first comparison raises alarms.
+   */
+  | {
+      type: 'compare-later'
+      object: string
+      number: number
+      request?: Pick<LaterComparison, 'entry' | 'from' | 'excused'> & { isFirst: boolean }
     }
   /** Starts or stops the smoke test of the version that an object serves. One `smoke-tested` event follows each start. */
   | { type: 'smoke-test'; step: 'start' | 'stop'; object: string; version: number; number: number }

@@ -11,6 +11,7 @@
 
 import type { Progress } from '../../schedule/verdict.ts'
 import type { FindingLevel, RehearsalLists, RehearsalResult } from '../../upgrade/peer-rehearsal.ts'
+import type { LaterComparison } from './later-comparison.ts'
 import type { OwnSmokeTest } from './smoke-facts.ts'
 import type { Baseline } from './traffic-report.ts'
 import type { PhaseName } from './version-vector.ts'
@@ -127,6 +128,8 @@ export interface ObjectState {
   comparison?: StoredResult
   /** The last recovery. */
   recovery?: RecoveryResult
+  /** The comparisons that follow the last commits, oldest first (L58). */
+  laterComparisons?: readonly LaterComparison[] | undefined
   /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */

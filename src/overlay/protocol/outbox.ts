@@ -15,6 +15,7 @@ type Work = Extract<
       | 'run'
       | 'ask-schedule'
       | 'rehearsal'
+      | 'compare-later'
       | 'migrate-once'
       | 'smoke-test'
       | 'store-piece'

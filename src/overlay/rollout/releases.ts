@@ -28,13 +28,14 @@ import { ReleaseMemory, type StoredMemory } from './applications/release-memory.
 import { SmokeGate } from './applications/smoke-gate.ts'
 import { SmokeRuns, type TestedObject } from './applications/smoke-runs.ts'
 import type { Acceptances } from './documents/acceptances.ts'
+import { LaterComparisons } from './scheduling/later-comparisons.ts'
 import { Guards } from './standing/guard-evidence.ts'
 import { HaltReports } from './standing/halt-reports.ts'
 import { heedsFaults, listFaults, mayHaveFault } from './standing/host-faults.ts'
 import { HostReports } from './standing/host-reports.ts'
 import { OwnVerdicts, type ServingObject } from './standing/own-verdicts.ts'
 import { Standings } from './standing/standings.ts'
-import { awaitForgotten, findStoredHalt } from './standing/stored-halts.ts'
+import { awaitBlanking, awaitForgotten, findStoredHalt } from './standing/stored-halts.ts'
 import { Verdicts } from './standing/verdicts.ts'
 import { CodeFaults } from './traffic/code-faults.ts'
 
@@ -70,6 +71,8 @@ export class Releases {
   readonly guards: Guards
   /** This is undefined if the peer's driver cannot run `migrateOnce`. */
   readonly runs: MigrationRuns | undefined
+  /** This is undefined if the peer compares no data, or publishes no annex. */
+  readonly laterComparisons: LaterComparisons | undefined
   readonly #host: ReleasesHost
   readonly #gossip: Gossip
   readonly #membership: Membership
@@ -95,6 +98,7 @@ export class Releases {
     this.guards = new Guards(context, gossip, this)
     if (context.annex.startId !== undefined) this.runs = new MigrationRuns(host, gossip.view, membership, snapshot)
     if (snapshot.has(STEADY_RELEASES) || !context.init.isLean) this.#openVerdicts(snapshot.get(STEADY_RELEASES))
+    if (context.init.rehearses === true && !context.init.isLean) this.laterComparisons = new LaterComparisons(this)
     this.#codeFaults = new CodeFaults(this, snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     if (remembered !== undefined) this.#openApplications(remembered)
@@ -252,10 +256,21 @@ export class Releases {
   awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
     const forgotten = this.halts && awaitForgotten(this.#observing(), object, target, held)
     if (forgotten !== undefined) return forgotten
+    const blanking = awaitBlanking(this, object, target, held)
+    if (blanking !== undefined) {
+      this.#observing()
+      return blanking
+    }
     const wasLeft = (this.verdicts?.listLeftFaults(object, target).length ?? 0) > 0
     if (!wasLeft && !listApplications(this.log.schema).includes(object)) return undefined
     const halt = this.#observing().standings.findHalt(object, target, held)
     return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
+  }
+
+  /** Whether the soak of a version lasts until a canary has compared its data again. One that is offline cannot do that (L58). */
+  isComparing(peer: string, object: string, version: number): boolean {
+    const annex = peer === this.context.self ? this.context.annex : this.#gossip.view.annexes.get(peer)?.annex
+    return annex?.comparing?.[object] === version && !this.#membership.isSilent(peer)
   }
 
   /** Returns why a release stays on its first hosts, or undefined if this host may install it (L53). */
@@ -284,9 +299,10 @@ export class Releases {
     const steadyAt = this.#verdicts?.own.tick(objects, now) ?? NEVER
     // The soak was judged before the objects published their new figures, which may halt the release.
     const isSoakStale = this.context.annex.traffic !== this.#judgedTraffic && this.releaseMemory?.isSoaking === true
+    const compareAt = this.laterComparisons?.tick(objects, now) ?? NEVER
     this.#codeFaults.tick(objects)
     const runAt = this.runs?.advance(now) ?? NEVER
-    return Math.min(isSoakStale ? now : testAt, steadyAt, runAt)
+    return Math.min(isSoakStale ? now : testAt, steadyAt, compareAt, runAt)
   }
 
   // ---- events

@@ -310,6 +310,7 @@ export class ObjectHost {
         ),
       served: (peer) => this.releases.guards.served(peer, entry, object),
       probes: (peer) => this.releases.guards.probes(peer, object),
+      isComparing: (peer) => this.releases.isComparing(peer, object, entry.version),
       evidence: () => this.#observing().releases.guards.evidence(entry, object),
       groupMembers: () => this.#observing().permit.otherMembers(object)
     }

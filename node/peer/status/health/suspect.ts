@@ -88,7 +88,7 @@ const isRejected = ({ standing }: Incident): boolean => standing === 'faulty' ||
 function findGround(incident: Incident): Ground | undefined {
   const { halt, failed } = incident
   // A peer has seen whose code has failed, so this is no guess.
-  if (halt === 'code') return 'only this version'
+  if (halt === 'code' || halt === 'blanking') return 'only this version'
   const troubled = listOwn(incident).filter((host) => !isHealthy(host))
   const suffering = troubled.filter(({ isExplained }) => !isExplained)
   if (suffering.length > 0) {

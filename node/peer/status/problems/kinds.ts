@@ -3,6 +3,7 @@
  * `find` of its row. The source of a reported kind is added to `OwnProblems` in the daemon.
  */
 
+import { BLANKING_KINDS } from './blanking-kinds.ts'
 import { CLIENT_KINDS } from './client-kinds.ts'
 import { DECISION_KINDS } from './decision-kinds.ts'
 import { FLEET_KINDS } from './fleet-kinds.ts'
@@ -28,6 +29,7 @@ const KINDS = {
   ...SMOKE_KINDS,
   ...VERSION_KINDS,
   ...REHEARSAL_KINDS,
+  ...BLANKING_KINDS,
   ...GROUP_KINDS,
   ...FLEET_KINDS,
   ...HOST_KINDS,

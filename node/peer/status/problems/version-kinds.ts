@@ -154,8 +154,15 @@ function isOfBrokenRoute(halt: HaltStatus | undefined, { peer, symptom }: Pick<C
 const listAbsent = (status: Known, peers: readonly string[]): string[] =>
   peers.filter((id) => status.peers.some((one) => one.peer === id && one.missed && !isGone(one)))
 
+/** After a recovery, a host no longer has that problem, but the halt goes on. */
+function reportsBlanking(host: PeerStatus, { version }: OfVersion): boolean {
+  if (host.missed || isGone(host)) return false
+  return host.faults.some(({ kind, fields }) => kind === 'blanked' && fields?.['version'] === version)
+}
+
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
+  if (halt.cause === 'blanking') return status.peers.some((one) => reportsBlanking(one, halt))
   if (isAcceptable(halt)) return false
   if (halt.cause === 'unhealthy' && findLogged(status, halt.version)?.smokeTest?.state === 'failed') return true
   if (halt.unconfirmed !== undefined && cases + failed === 0) return false

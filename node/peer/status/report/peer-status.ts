@@ -176,10 +176,13 @@ export const runsInPlace = ({ peers }: Pick<Status, 'peers'>, object: string): b
   peers.some((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0 && !isMisplacedOn(one, object))
 
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
-export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
+export const isAboutCalls = ({ cause }: HaltStatus): boolean =>
+  !['rolled-back', 'unhealthy', 'blanking'].includes(cause)
+
+const ACCEPTABLE: ReadonlySet<HaltStatus['cause'] | undefined> = new Set(['route', 'code', 'blanking'])
 
 /** Whether `upstart retry` accepts the failures behind a halt, so that the roll-out goes on although they continue. */
-export const isAcceptable = (halt: HaltStatus | undefined): boolean => halt?.cause === 'route' || halt?.cause === 'code'
+export const isAcceptable = (halt: HaltStatus | undefined): boolean => ACCEPTABLE.has(halt?.cause)
 
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock (chrony, systemd-timesyncd)'

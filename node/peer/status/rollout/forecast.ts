@@ -43,13 +43,20 @@ const FAULTS: ReadonlyMap<ObstacleKind, Forecast['outcome']> = new Map([
   ['rehearsal-finding', 'rolled back'],
   ['rehearsal-incomplete', 'waits for you'],
   ['smoke-test', 'waits for you'],
+  ['blanked', 'waits for you'],
   ['halted', 'waits for you'],
   ['unhealthy', 'waits for you'],
   ['flapping', 'waits for you'],
   ['old-code-fails', 'waits for you']
 ])
 /** The faults that show only once a peer has installed the version. */
-const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>(['killed', 'smoke-test', 'unhealthy', 'flapping'])
+const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>([
+  'killed',
+  'smoke-test',
+  'blanked',
+  'unhealthy',
+  'flapping'
+])
 const HOST_FAULTS = new Set<ObstacleKind>([
   'alone',
   'unreachable',

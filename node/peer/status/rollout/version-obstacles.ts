@@ -219,7 +219,8 @@ function findFailures(status: Status, pending: readonly Installation[], members:
     const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>
       peers.includes(peer) && (objects[object]?.target === 0 || isStranded(objects[object]))
     if (FAILURES.has(kind)) return peers.length === 0 || ofObject.some(hasGivenUp)
-    if (kind === 'unhealthy') return status.halts.some((one) => one.object === object && one.version === version)
+    if (kind === 'unhealthy' || kind === 'blanked')
+      return status.halts.some((one) => one.object === object && one.version === version)
     // Labels and rosters are derived from the schedule instead.
     return kind === 'held' ? facts['wait'] !== 'label' && facts['wait'] !== 'permit' : STOPPING.has(kind)
   }

@@ -13,11 +13,13 @@ import { removeTree } from '../../../base/files/removed-trees.ts'
 import { type EarlierState, listEarlierStates } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { Host, InspectingProcess } from '../../../peer/process-protocol/host.ts'
 import { transformPlan } from '../../../peer/processes/chain-plan.ts'
-import type { DownloadPart, Survey } from '../../../peer/status/applications/recovery-report.ts'
+import type { DownloadPart, Lack, Survey } from '../../../peer/status/applications/recovery-report.ts'
 import type { ClassCode } from '../../export/replicated-values.ts'
 import type { RehearsingPeer } from '../../rehearsal/daemon/hosted-rehearsal.ts'
 import { neededBytes } from '../../rehearsal/daemon/needed-space.ts'
+import { lowerAll } from '../../rehearsal/daemon/rehearsal-priority.ts'
 import { LONGEST_PAUSE_MS, SHORT_PAUSE_MS, takeSnapshot } from '../../rehearsal/daemon/snapshot.ts'
+import type { BlankCounts } from '../state/blanked-values.ts'
 import type { Inspections } from '../state/inspection.ts'
 
 const MODULE = join(import.meta.dirname, `../state/inspection${extname(import.meta.filename)}`)
@@ -45,6 +47,10 @@ export class StateReader implements AsyncDisposable {
 
   async run<Name extends keyof Inspections>(name: Name, ...args: Parameters<Inspections[Name]>) {
     return (await this.#process.run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
+  }
+
+  async lowerPriority(): Promise<void> {
+    await lowerAll((await this.#process.pids?.()) ?? [])
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -77,6 +83,7 @@ export class SurveySession implements AsyncDisposable {
   readonly #reader: Promise<StateReader>
   readonly #held = new DisposableStack()
   #snapshot: Promise<string> | undefined
+  #isBackground = false
 
   /** @param writable the directory of the attempt into which data is put back */
   constructor(peer: SurveyingPeer, object: string, signal: AbortSignal, writable: string[] = []) {
@@ -104,6 +111,22 @@ export class SurveySession implements AsyncDisposable {
     const space = { work: this.#work, reserveBytes: neededBytes(0) }
     const { lacks, skipped, unmatched } = await reader.run('survey', { ...states, ...space, selection, scratchTables })
     return { lacks, skipped, unmatched, handWritten: earlier.handWritten }
+  }
+
+  /** Lets the service go first. The copy for the snapshot keeps its priority, because the service pauses for its end. */
+  async lowerPriority(): Promise<void> {
+    this.#isBackground = true
+    await (await this.#reader).lowerPriority()
+  }
+
+  /** Whether a database of the present state has been written since a Unix time in milliseconds. */
+  async isWrittenSince(at: number): Promise<boolean> {
+    return await (await this.#reader).run('isWrittenSince', this.#present, at)
+  }
+
+  /** Looks for an ordinary cause of the blank values that the last survey has found. */
+  async countBlanks(lack: Lack): Promise<BlankCounts> {
+    return await (await this.#reader).run('countBlanks', lack)
   }
 
   /** Puts what the last survey has found into the snapshot, which shows what the constraints forbid. */
@@ -203,6 +226,7 @@ export class SurveySession implements AsyncDisposable {
     using _abort = addAbortListener(this.#signal, () => void transform.kill())
     try {
       if (!runsAll && (await transform.isDerived?.()) !== true) return undefined
+      if (this.#isBackground) await lowerAll((await transform.pids?.()) ?? [])
       await transform.run(() => undefined)
       return newDirectory
     } finally {

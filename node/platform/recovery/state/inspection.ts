@@ -7,12 +7,15 @@ import { join } from 'node:path'
 import { unlessCode } from '../../../../src/error-codes.ts'
 import type { Selection } from '../../../../src/statements/recovery-order.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
+import { STATE_FILE } from '../../../base/sqlite/object-state.ts'
+import { statusOf } from '../../../library/program/installation-record.ts'
 import type { DownloadPart, Lack } from '../../../peer/status/applications/recovery-report.ts'
 import { readMigration } from '../../applications/sandbox/application-record.ts'
 import { describeGaps } from '../../rehearsal/coverage.ts'
 import type { Gap } from '../../rehearsal/report.ts'
 import { isDatabase, objectFiles } from '../../rehearsal/state/inventory.ts'
 import { RealChanges } from '../../rehearsal/state/real-changes.ts'
+import { type BlankCounts, countBlanks, SAMPLE_SIZE } from './blanked-values.ts'
 import { type DownloadPlan, readParts } from './download.ts'
 import { LackingEntries } from './lacking-entries.ts'
 import { LackingFiles, listDataFiles, stagedIn } from './lacking-files.ts'
@@ -21,6 +24,8 @@ import { Lacks } from './lacks.ts'
 
 /** The size of a database is a multiple of its page size, which spares opening most other files. */
 const SMALLEST_PAGE_BYTES = 512
+/** The times of files come from a clock that lags by up to this much. */
+const CLOCK_TICK_MS = 10
 
 export interface SurveyPlan {
   earlier: string
@@ -44,6 +49,13 @@ function listDatabases(state: string, { files } = listDataFiles(state)): string[
   return [...files].flatMap(([file, { size }]) => (size % SMALLEST_PAGE_BYTES === 0 && hasHeader(file) ? file : []))
 }
 
+/** Merely opening a database creates an empty WAL. @param at a Unix time in milliseconds */
+function isWrittenSince(state: string, at: number): boolean {
+  const databases = [join(state, STATE_FILE), ...listDatabases(state).map((file) => join(objectFiles(state), file))]
+  const files = databases.flatMap((path) => [path, `${path}-wal`].flatMap((one) => statusOf(one) ?? []))
+  return files.some(({ size, mtimeMs }) => size > 0 && mtimeMs >= at - CLOCK_TICK_MS)
+}
+
 const isFailure = ({ cause }: Gap): boolean => cause === 'error' || cause === 'space'
 
 export class Recovery {
@@ -52,6 +64,7 @@ export class Recovery {
   readonly #rows: LackingRows
   readonly #entries: LackingEntries
   readonly #files: LackingFiles
+  readonly #snapshot: string
 
   constructor({ earlier, since, present, snapshot, selection, scratchTables, work, reserveBytes }: SurveyPlan) {
     const listed = listDataFiles(earlier)
@@ -60,6 +73,7 @@ export class Recovery {
     const databases = [...listDatabases(earlier, listed), ...listDatabases(snapshot)]
     const reading = { data, scratchTables, entries: 'migrated', work, reserveBytes } as const
     const [before, after] = new RealChanges({ before: earlier, after: snapshot }, reading, databases).list('losses')
+    this.#snapshot = snapshot
     this.#lacks = new Lacks(selection)
     this.#rows = new LackingRows(this.#lacks, before, since)
     this.#entries = new LackingEntries(this.#lacks, before, since)
@@ -75,6 +89,13 @@ export class Recovery {
 
   get unmatched(): string[] {
     return [...this.#lacks.unmatched].map(({ item }) => item)
+  }
+
+  countBlanks({ unit, subject, field, of }: Lack): BlankCounts {
+    const stride = Math.ceil(of / SAMPLE_SIZE)
+    const sample =
+      unit === 'row' ? this.#rows.sample(subject, stride) : this.#entries.sample(this.#snapshot, subject, stride)
+    return countBlanks(sample, stride, field)
   }
 
   stage(directory: string): Promise<void> {
@@ -96,6 +117,8 @@ let parts: ReturnType<typeof readParts> | undefined
 
 const INSPECTIONS = {
   listDatabases: (state: string): string[] => listDatabases(state),
+  isWrittenSince,
+  countBlanks: (lack: Lack): BlankCounts => recovery!.countBlanks(lack),
   survey(plan: SurveyPlan): { lacks: Lack[]; skipped: string[]; unmatched: string[]; isComplete: boolean } {
     recovery = new Recovery(plan)
     const { lacks, gaps, unmatched } = recovery

@@ -9,6 +9,7 @@ import { prefixOf } from '../../rehearsal/responses/fields.ts'
 import { visitChangedEntries } from '../../rehearsal/state/compared-entries.ts'
 import { type Inventory, openCopy, ownEntries } from '../../rehearsal/state/inventory.ts'
 import { Tally } from '../../rehearsal/state/tally.ts'
+import { type Pair, valuesOf } from './blanked-values.ts'
 import { type Lacks, namesOf } from './lacks.ts'
 import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
 
@@ -49,6 +50,21 @@ export class LackingEntries {
     for (const lack of this.#lacks.all.filter(({ unit }) => unit === 'entry'))
       lack.of = sizes.find(({ name }) => subjectOf(name) === lack.subject)?.count ?? 0
     return tally.outcome.gaps
+  }
+
+  /** Returns one in `stride` of the earlier entries of a prefix that still exist. */
+  sample(present: string, subject: string, stride: number): Pair[] {
+    using stores = new DisposableStack()
+    const readEarlier = this.#open(stores, this.#earlier.directory)
+    const readPresent = this.#open(stores, present)
+    const database = stores.use(openCopy(this.#earlier.locate(join(this.#earlier.directory, STATE_FILE))))
+    const query = database.prepare(`SELECT key FROM entry x WHERE ${ownEntries('x')} AND random() % ${stride} = 0`)
+    const keys = query.iterate().map(({ key }) => String(key))
+    const own = [...keys.filter((key) => placeOf(key).subject === subject)]
+    return own.flatMap((key) => {
+      const now = readPresent(key)
+      return now === undefined ? [] : { was: valuesOf(readEarlier(key)), now: valuesOf(now) }
+    })
   }
 
   /** @param version the version whose state it is */

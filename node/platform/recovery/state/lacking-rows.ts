@@ -8,6 +8,7 @@ import { findSuccessor } from '../../rehearsal/state/compared-tables.ts'
 import { type CountedTable, findUnread, type Inventory, objectFiles } from '../../rehearsal/state/inventory.ts'
 import { isBookkeeping } from '../../rehearsal/state/loss-table.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
+import type { Pair } from './blanked-values.ts'
 import type { Lacks } from './lacks.ts'
 import { listForeignKeys, returnRows } from './returning-rows.ts'
 import { countRows, TablePair } from './table-pair.ts'
@@ -26,6 +27,8 @@ export class LackingRows {
   readonly #earlier: Inventory
   readonly #since: string | undefined
   readonly #due: Due[] = []
+  /** The tables that differ, each with the location of its successor. */
+  readonly #surveyed = new Map<TablePair, string>()
 
   /** @param since the directory of the state of `unchangedSince` */
   constructor(lacks: Lacks, earlier: Inventory, since: string | undefined) {
@@ -46,6 +49,7 @@ export class LackingRows {
       )) {
         using database = this.#open(file, successor, locate(successor))
         this.#surveyPairs(database, some)
+        for (const pair of some) if (pair.hasDiffered) this.#surveyed.set(pair, locate(successor))
       }
       using database = this.#openEarlier(file)
       for (const table of tables.filter((_, at) => pairs[at] === undefined)) {
@@ -68,6 +72,14 @@ export class LackingRows {
       using database = this.#open(earlier, present, join(objectFiles(directory), present))
       returnRows(database, this.#lacks, pairs, related)
     }
+  }
+
+  sample(table: string, stride: number): Pair[] {
+    return [...this.#surveyed].flatMap(([pair, location]) => {
+      if (pair.table.name !== table) return []
+      using database = this.#open(pair.table.file, pair.back.file, location)
+      return pair.sample(database, stride)
+    })
   }
 
   #pair(table: CountedTable, present: Inventory, number: number): TablePair | undefined {

@@ -11,6 +11,7 @@ import { quoted } from '../../../base/sqlite/sqlite.ts'
 import { MAX_EXAMPLES } from '../../rehearsal/findings.ts'
 import { type CountedTable, queryCounts, ROWID, rowsOf } from '../../rehearsal/state/inventory.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
+import type { Pair, Values } from './blanked-values.ts'
 import type { Item, Kind, Lacks } from './lacks.ts'
 
 /** A row's code is "m" if it is missing, and otherwise has a character for each field. A capital stands for a later write. */
@@ -39,6 +40,8 @@ export class TablePair {
   id: string | undefined
   /** The rows of which something is to be put back. @default all */
   ranges: readonly RowidRange[] | undefined
+  /** Whether the survey has found a difference. */
+  hasDiffered = false
   readonly #lacks: Lacks
   #hasRowid = false
   #lastKnownId: string | undefined
@@ -219,6 +222,7 @@ export class TablePair {
     const groups = database
       .prepare(`SELECT code, isDoubtful, count(*) AS count FROM ${this.changed} GROUP BY 1, 2`)
       .all()
+    this.hasDiffered = groups.length > 0
     const due: string[] = []
     for (const { code, isDoubtful, count } of groups as { code: string; isDoubtful: number; count: number }[]) {
       const { found, returns } = this.judge(code, isDoubtful === 1)
@@ -236,6 +240,22 @@ export class TablePair {
     }
     this.ranges = due.length === 0 ? [] : this.#listRanges(database, `c.code || c.isDoubtful IN (${due.join()})`)
     database.exec(`DROP TABLE ${this.changed}`)
+  }
+
+  /** Returns one in `stride` of the earlier rows that still exist. Long values are abbreviated, because they are only compared. */
+  sample(database: DatabaseSync, stride: number): Pair[] {
+    const format = (value: string): string =>
+      `iif(length(${value}) > 200 OR typeof(${value}) = 'blob', hex(substr(${value}, 1, 100)) || ':' || length(${value}), concat(${value}))`
+    const matched = [...this.columns.values()]
+    const added = this.back.columns.filter((one) => !matched.includes(one))
+    const was = this.#values.map((one) => this.was(one))
+    const now = [...this.#values.map((one) => this.now(one)), ...added.map((one) => `y.${quoted(one)}`)]
+    const query = `SELECT json_array(${was.map(format).join()}), json_array(${now.map(format).join()})
+      FROM main.${quoted(this.table.name)} x CROSS JOIN ${this.present} y ON ${this.matches()} WHERE random() % ${stride} = 0`
+    const names = [...this.#values, ...added]
+    const parse = (list: string): Values => new Map((JSON.parse(list) as string[]).map((one, at) => [names[at]!, one]))
+    const rows = database.prepare(query, { returnArrays: true }).all() as unknown as [string, string][]
+    return rows.map(([earlier, present]) => ({ was: parse(earlier), now: parse(present) }))
   }
 
   #listExamples(database: DatabaseSync, group: string, field: string | undefined): string[] {

@@ -147,7 +147,9 @@ export class HostedComparison implements AsyncDisposable {
     // This scope keeps other peers from taking the result for a full rehearsal and skipping their own.
     const kind = { scope: 'conversions', mustCompareData: true, isReal: true } as const
     const subject = { ...kind, object, version, isRelease: settings.release !== undefined, limitMs: this.#limitMs }
-    return describeReport(subject, { ...report, findings }, [])
+    const described = describeReport(subject, { ...report, findings }, [])
+    const { changed } = this.#comparison
+    return changed.length === 0 ? described : { ...described, lists: { ...described.lists, changed } }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -30,6 +30,12 @@ export async function lowerPriority(pid: number): Promise<void> {
   await setSessionNiceness(pid, NICENESS)
 }
 
+/** Lowers the priority of running processes for good. Each thread has a niceness of its own. */
+export async function lowerAll(pids: readonly number[]): Promise<void> {
+  for (const task of pids.flatMap(tasksOf)) trySetNiceness(Number(basename(task)), Math.max(getPriority(), NICENESS))
+  for (const pid of pids) await setSessionNiceness(pid, NICENESS)
+}
+
 /** Gives a process and its descendants the priority of the peer, as far as the system allows. Each thread has a niceness of its own. */
 export async function restorePriority(leader: number): Promise<void> {
   const family = familyOf(leader)

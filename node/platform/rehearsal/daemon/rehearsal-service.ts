@@ -42,7 +42,10 @@ type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists' | 'needsR
 export class RehearsalService {
   readonly space: SpaceWatch
   readonly comparisons: Comparisons
+  /** For each object, the attempt whose data has last been compared, and the Unix time in milliseconds before that. */
+  readonly intact = new Map<string, { attempt: number; at: number }>()
   readonly #init: RehearsingPeer
+  readonly #listLater: () => RehearsalDetails[]
   readonly #publish: () => void
   readonly #directory: string
   readonly #pending = new Map<number, AbortController>()
@@ -53,12 +56,16 @@ export class RehearsalService {
   #programs = { dueAt: 0, areFound: false }
   #running: { object: string; quietUntil: number; activity: string } | undefined
 
-  /** @param publish updates the annex */
-  constructor(init: RehearsingPeer, publish: () => void) {
+  /**
+   * @param publish updates the annex
+   * @param listLater returns the details of the comparisons after a commit
+   */
+  constructor(init: RehearsingPeer, publish: () => void, listLater = (): RehearsalDetails[] => []) {
+    this.#listLater = listLater
     this.#publish = publish
     this.#init = init
     this.#directory = join(init.options.data, 'host', 'rehearsal')
-    this.comparisons = new Comparisons(init, (object, entry) => this.#readSettings({ object, entry }))
+    this.comparisons = new Comparisons(init, (object, entry) => this.readSettings({ object, entry }))
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
     const warn = (reason: string) =>
       init.logs.objects.warn({ reason }, 'the space for a rehearsal could not be measured')
@@ -122,7 +129,7 @@ export class RehearsalService {
 
   /** Returns the details of each object's last rehearsal. They contain users' data. */
   details(): RehearsalDetails[] {
-    return [...this.#details.values()]
+    return [...this.#details.values(), ...this.#listLater()]
   }
 
   /** Cancels all rehearsals, and resolves when their copies are deleted. */
@@ -154,7 +161,7 @@ export class RehearsalService {
     this.#pending.delete(number)
   }
 
-  async #readSettings({ object, entry: hash }: Pick<Requested, 'object' | 'entry'>): Promise<RehearsalSettings> {
+  async readSettings({ object, entry: hash }: Pick<Requested, 'object' | 'entry'>): Promise<RehearsalSettings> {
     const { core, loop } = this.#init
     const { version, manifest } = core.log.get(hash)!
     const { className } = core.log.schemaOf(hash).at(object, version)!
@@ -162,7 +169,7 @@ export class RehearsalService {
   }
 
   async #readWish(effect: Requested): Promise<{ wish?: RehearsalWish }> {
-    const wish = deriveRehearsalWish(await this.#readSettings(effect))
+    const wish = deriveRehearsalWish(await this.readSettings(effect))
     return wish === undefined ? {} : { wish }
   }
 
@@ -175,7 +182,7 @@ export class RehearsalService {
       if (reason !== undefined) throw new Error(reason)
     }
     checkRelease()
-    const settings = await this.#readSettings(effect)
+    const settings = await this.readSettings(effect)
     const { limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
     const begun = performance.now()
     const onActivity = (activity: string): void => {
@@ -220,6 +227,7 @@ export class RehearsalService {
     const { object } = effect
     const { objects, logs } = this.#init
     logs.objects.info({ object }, 'comparing the migrated data with the old data')
+    this.intact.set(object, { attempt: request.attempt, at: Date.now() })
     const begun = performance.now()
     const compared = await this.comparisons.compare(effect, request, signal)
     const isLate = performance.now() - begun > BRIEF_COMPARISON_MS && !signal.aborted
@@ -274,11 +282,16 @@ export class RehearsalService {
 
   async #offer(details: RehearsalDetails): Promise<void> {
     this.#details.set(details.object, details)
-    this.#socket ??= this.#serveDetails()
+    await this.serveDetails()
+  }
+
+  /** Opens the socket of `upstart findings`, unless it is open. Never rejects. */
+  async serveDetails(): Promise<void> {
+    this.#socket ??= this.#openSocket()
     await this.#socket
   }
 
-  async #serveDetails(): Promise<Disposable | undefined> {
+  async #openSocket(): Promise<Disposable | undefined> {
     const { options, logs } = this.#init
     try {
       const { serveFindings } = await import('./findings-socket.ts')

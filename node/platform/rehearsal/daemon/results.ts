@@ -57,6 +57,8 @@ export interface RehearsalDetails {
   compared: string
   /** Whether the real data was compared, and not a copy. */
   isReal?: true
+  /** The arguments of the `upstart recover` that repairs what a later comparison has found. `from` is empty if that state is gone. */
+  recovery?: { from: string; only: string[] }
   /** The worst come first. A result that 0.3.0 has stored has no ids, ranks or counts. */
   findings: DetailedFinding[]
   counts?: Record<FindingRank, number>

@@ -44,6 +44,7 @@ interface MemoryHost extends ReportSources, Pick<PeerContext, 'log' | 'statement
   readonly standings: Standings
   readonly smokeGate: Pick<SmokeGate, 'isOpen'>
   facts(entry: Entry, object: string): ConstraintFacts
+  isComparing(peer: string, object: string, version: number): boolean
   sealRecord(): void
 }
 
@@ -224,6 +225,7 @@ export class ReleaseMemory {
     const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)
     const soakedAt = this.#countSoak(object, entry, soakMs, isServing, now)
     if (soakedAt > now) return soakedAt
+    if (!isEverywhere && this.#host.isComparing(own.peer, object, version)) return NEVER
     const calls = running.reduce((sum, { peer }) => sum + guards.served(peer, entry, object), 0)
     // A deadline may have let the other hosts go on without those calls.
     if (calls < gates.minimumCalls && running.length <= needed) return NEVER

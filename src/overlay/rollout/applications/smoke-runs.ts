@@ -15,7 +15,7 @@ const NEVER = Number.POSITIVE_INFINITY
 /** The delay after a run that has ended without an outcome. */
 const RERUN_MS = 10_000
 /** In the other phases, the object has not finished a switch, or has begun the next one. */
-const SETTLED: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
+export const SETTLED: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
 
 export interface TestedObject {
   readonly state: ObjectState

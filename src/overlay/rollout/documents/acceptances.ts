@@ -36,7 +36,12 @@ export class Acceptances extends AnnexDocuments<Acceptance> {
         const hasEnded = version === versions.at(-1)!.version && forbidden(this.context, entry) !== undefined
         return !hasEnded && peers.some(({ objects }) => (objects[object]?.version ?? version) < version)
       })
-    const entries = [...new Set(this.all.map(({ body }) => body.target))].filter(isRollingOut)
+    // A host reports blanked values after it has installed the version, and even after it has left it (L58).
+    const faults = this.listOthers().flatMap(({ codeFaults = [] }) => codeFaults)
+    const isAwaited = (hash: string): boolean =>
+      faults.some(({ entry, isBlanking, hasEnded }) => isBlanking && !hasEnded && hash.startsWith(entry))
+    const targets = [...new Set(this.all.map(({ body }) => body.target))]
+    const entries = targets.filter((entry) => isRollingOut(entry) || isAwaited(entry))
     return this.all.filter(({ body, isLapsed }) => !isLapsed && entries.includes(body.target))
   }
 

@@ -319,6 +319,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner,
     this.current.onCommitted(hostedPast)
     this.futureSos.onCommitted(attemptOf(this.state).target)
     const committed = { ...commit(this.state, directory), ...storedBaseline(this.traffic?.nextBaseline()) }
+    // Only a switch that has built a new state leaves an earlier one.
+    if (directory === undefined && this.host.rehearsals?.comparesData(this.state) === true)
+      committed.laterComparisons = this.host.releases.laterComparisons?.planFor(this.state)
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()
     this.#onVersion()

@@ -215,12 +215,18 @@ export class Rehearsals {
     return this.#protect(this.#context.objects.get(object)!.state, entry).rehearsal === 'usual'
   }
 
-  /** Whether the attempt in progress may have to be compared, so that the daemon can prepare for that while the old version serves. */
-  mayCompare(state: ObjectState): boolean {
+  /** Whether an attempt is in progress, and nothing exempts its version from the comparisons of the real data. */
+  comparesData(state: ObjectState): boolean {
     if (!('attempt' in state.phase)) return false
     const { entry } = state.phase
     const plan = this.#plans.get(state.object)
-    if (!this.#protect(state, entry, plan?.entry === entry ? plan.wish : undefined).comparesData) return false
+    return this.#protect(state, entry, plan?.entry === entry ? plan.wish : undefined).comparesData
+  }
+
+  /** Whether the attempt in progress may have to be compared, so that the daemon can prepare for that while the old version serves. */
+  mayCompare(state: ObjectState): boolean {
+    if (!this.comparesData(state)) return false
+    const { entry } = attemptOf(state)
     // If an operator has accepted that this host cannot compare, the service does not pause for the same obstacle again.
     const last = this.#findComparison(state, entry)
     return last === undefined || !sortOut(this.#accepted, state, last).accepted.some(({ rank }) => rank === 'unknown')

@@ -6,12 +6,14 @@
  * the fleet or were excluded count only through their stored reports (S58).
  */
 
+import { peersInReason } from '../../../format.ts'
 import {
   type Culprit,
   chooseHalt,
   type Evidence,
   findHalt,
   type Halt,
+  isDown,
   type PeerTraffic,
   type Repaired
 } from '../../../schedule/guard.ts'
@@ -24,7 +26,7 @@ import type { Census } from '../../gossip/census.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import { mayWriteOff } from '../../gossip/panel-ranking.ts'
 import type { View } from '../../gossip/view.ts'
-import { listOpenFaults } from '../../protocol/code-faults.ts'
+import { listOpenFaults, type PublishedFault } from '../../protocol/code-faults.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { hasLeft, isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
@@ -82,9 +84,19 @@ export class Guards {
   /** Returns the halt that the evidence of all known peers calls for, including this peer's. Faults of later releases do not count. */
   findHalt(entry: Entry, object: string, { schedule }: VersionFacts): Halt | undefined {
     const guards = schedule.constraints.filter((one) => one.kind === 'guard')
-    if (guards.length === 0) return undefined
+    const blanking = this.findBlanking(entry, object)
+    if (blanking !== undefined || guards.length === 0) return blanking
     const evidence = this.#withCensus(this.#count(entry, object, undefined, false), entry, object)
     return chooseHalt(guards.map((guard) => findHalt(guard, evidence)))
+  }
+
+  /** Returns the halt of a version that has blanked the data of some host (L58). */
+  findBlanking(entry: Entry, object: string): Halt | undefined {
+    const faults = this.#listCodeFaults(entry, object).filter(({ isBlanking }) => isBlanking)
+    if (faults.length === 0) return undefined
+    const peers = [...new Set(faults.map(({ peer }) => peer))].slice(0, MAX_CULPRITS)
+    const sentence = `values were blanked on ${peersInReason(peers[0]!)} after it had installed the version: ${faults[0]!.error}`
+    return { cause: 'blanking', sentence, peers, spares: isDown }
   }
 
   /** Counts the known peers that a halt holds back. */
@@ -166,17 +178,18 @@ export class Guards {
   }
 
   /** This peer's own findings count too, because the failing adapter may have run nowhere else. */
-  #withCodeFaults(known: Evidence, entry: Entry, object: string): Evidence {
+  #listCodeFaults(entry: Entry, object: string): (PublishedFault & { peer: string })[] {
     const { self, annex, statements } = this.#context
-    if (annex.codeFaults === undefined && this.#host.halts === undefined) return known
+    if (annex.codeFaults === undefined && this.#host.halts === undefined) return []
     const own = listOpenFaults(annex, object, entry).map((one) => ({ ...one, peer: self }))
     const all = [...own, ...(this.#host.halts?.listCodeFaults(entry, object) ?? [])]
-    return { ...known, codeFaults: all.filter(({ peer, retries }) => retries >= statements.retries(entry.hash, peer)) }
+    return all.filter(({ peer, retries }) => retries >= statements.retries(entry.hash, peer))
   }
 
   /** Adds the census estimate for the whole fleet. The census does not identify peers, so the known failed peers are used as examples. */
   #withCensus(counted: Evidence, entry: Entry, object: string): readonly Evidence[] {
-    const known = this.#withCodeFaults(counted, entry, object)
+    const codeFaults = this.#listCodeFaults(entry, object).filter(({ isBlanking }) => !isBlanking)
+    const known = codeFaults.length === 0 ? counted : { ...counted, codeFaults }
     const { fleet, time } = this.#context
     const reading = fleet.estimatesByCensus ? this.#census.read(entry, object, time) : undefined
     if (reading === undefined) return [known]

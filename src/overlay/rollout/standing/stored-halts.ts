@@ -13,7 +13,7 @@ import type { Standings } from './standings.ts'
 interface HaltSources {
   readonly context: { readonly self: string }
   readonly halts: HaltReports | undefined
-  readonly guards: Pick<Guards, 'evidence' | 'findHalt'>
+  readonly guards: Pick<Guards, 'evidence' | 'findHalt' | 'findBlanking'>
   readonly standings: Standings
 }
 
@@ -22,7 +22,7 @@ const FINDINGS: Readonly<Record<HostFault['kind'], string>> = {
   killed: 'that its server was killed when it was stopped for the version',
   sick: 'that the version is unhealthy',
   calls: 'that calls fail or are slow',
-  code: 'that the code of the version fails calls between peers'
+  code: 'that the code of the version fails calls between peers, or blanks data'
 }
 
 const describeReport = ({ peer, kind }: DatedFault): string => `${peersInReason(peer)} has reported ${FINDINGS[kind]}`
@@ -49,6 +49,20 @@ export function awaitForgotten(
   if (isRepair(sources, object, target)) return undefined
   if (held === 0 && standings.judge(object, target).standing === 'good') return undefined
   return standings.at(object, target).exceedsLimits ? wait(describeReport(own)) : undefined
+}
+
+/** Returns the halt of a version that has blanked another host's data. It applies with or without a guard (L58). */
+export function awaitBlanking(
+  sources: HaltSources,
+  object: string,
+  target: LineageVersion,
+  held: number
+): Reason | undefined {
+  const halt = sources.guards.findBlanking(target.entry, object)
+  if (halt === undefined || isRepair(sources, object, target)) return undefined
+  // A new host has no data to lose, and waits only while the version is faulty.
+  if (held === 0 && sources.standings.judge(object, target).standing === 'good') return undefined
+  return { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
 }
 
 /** Whether this host's own version is replaced and down, and the guard would spare the host (S22). */

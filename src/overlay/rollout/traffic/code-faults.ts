@@ -29,6 +29,7 @@ import {
 } from '../../protocol/code-faults.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isSameJson } from '../../protocol/same-json.ts'
 import { CALL_BASELINES, CODE_FAULTS } from '../../protocol/snapshot.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import type { Standings } from '../standing/standings.ts'
@@ -44,6 +45,7 @@ interface FaultOwner {
   readonly context: PeerContext
   readonly standings: Standings
   readonly halts: Pick<HaltReports, 'listCodeFaults'> | undefined
+  readonly laterComparisons: { listFaults(state: ObjectState): PublishedFault[] } | undefined
   isTakenBack(object: string, entry: string): boolean
 }
 
@@ -98,6 +100,8 @@ export class CodeFaults {
   readonly #unwatched: SmallMap<string, number>
   readonly #counts = new SmallMap<string, CallCounts>()
   #faults: ReadonlyMap<string, PublishedFault>
+  /** They are published here too, but are stored with their objects. */
+  #blankings: readonly PublishedFault[] | undefined
   #storedAt: number
 
   constructor(owner: FaultOwner, snapshot: ReadonlyMap<string, unknown>) {
@@ -249,6 +253,11 @@ export class CodeFaults {
   tick(objects: readonly { readonly state: ObjectState }[]): void {
     for (const { state } of objects) this.#watch(state)
     this.#dropObsolete()
+    const { laterComparisons } = this.#owner
+    const blankings = laterComparisons && objects.flatMap(({ state }) => laterComparisons.listFaults(state))
+    if (isSameJson(blankings ?? [], this.#blankings ?? [])) return
+    this.#blankings = blankings
+    this.#publish()
   }
 
   #watch({ object, current }: ObjectState): void {
@@ -281,7 +290,8 @@ export class CodeFaults {
    * annex before any version gets a second.
    */
   #publish(): void {
-    const newest = [...this.#faults.values()].reverse().sort((a, b) => Number(!b.hasEnded) - Number(!a.hasEnded))
+    const all = [...(this.#blankings ?? []), ...[...this.#faults.values()].reverse()]
+    const newest = all.sort((a, b) => Number(!b.hasEnded) - Number(!a.hasEnded))
     const groups = [...Map.groupBy(newest, ({ object, entry }) => `${object} ${entry}`).values()]
     const listed = [...groups.map((some) => some[0]!), ...groups.flatMap((some) => some.slice(1))].slice(
       0,
