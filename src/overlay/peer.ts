@@ -269,6 +269,7 @@ export class Peer {
         return changed && object.persistState(changed)
       }
       case 'copy-lost':
+        object?.recovery?.onCopyLost(event.attempt)
         return object?.upgrade?.onCopyLost(event.attempt)
       case 'data-use':
         return object?.decision.onDataUse(event.reason)

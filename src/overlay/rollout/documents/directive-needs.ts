@@ -27,6 +27,12 @@ import type { Run, RunLedger } from '../applications/run-ledger.ts'
  */
 export type DirectiveNeed = 'active' | 'dormant' | 'settled' | 'unmatched'
 
+/** Returns the Unix time in milliseconds from which no peer needs a directive, if its kind has such a time. */
+export function expiryOf(body: Directive['body']): number | undefined {
+  const order = recoveryOrderOf(body) ?? downloadOrderOf(body)
+  return order && 1000 * order.until
+}
+
 export interface NeedFacts {
   readonly context: Pick<PeerContext, 'log' | 'statements' | 'removed' | 'unixTime'>
   readonly view: Pick<View, 'get'>
@@ -53,8 +59,8 @@ export function judgeDirectives(directives: readonly Directive[], facts: NeedFac
       )
       return judgeRestore(restore, hosts, facts)
     }
-    const { until } = recoveryOrderOf(body) ?? downloadOrderOf(body) ?? {}
-    if (until !== undefined) return facts.context.unixTime() < 1000 * until ? 'active' : 'settled'
+    const expiry = expiryOf(body)
+    if (expiry !== undefined) return facts.context.unixTime() < expiry ? 'active' : 'settled'
     const removal = hostRemovalOf(body)
     if (removal !== undefined) return judgeHostRemoval(removal, facts)
     const stopped = stoppedRunOf(body)

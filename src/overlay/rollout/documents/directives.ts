@@ -13,7 +13,7 @@ import type { Trusted } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
 import { AnnexDocuments } from './annex-documents.ts'
-import { type DirectiveNeed, judgeDirectives } from './directive-needs.ts'
+import { type DirectiveNeed, expiryOf, judgeDirectives } from './directive-needs.ts'
 
 /** How long a first installation waits for the next of the directives that other peers list. Their lists are not verified. */
 const PATIENCE_MS = 30_000
@@ -52,8 +52,10 @@ export class Directives extends AnnexDocuments<Directive> {
     return [...this.#judge(this.listOthers())].some(([one, need]) => one.hash === hash && need === 'settled')
   }
 
-  override tick(now: number): number | undefined {
-    const offerAt = super.tick(now)
+  override tick(now: number): number {
+    const offerAt = super.tick(now) ?? Number.POSITIVE_INFINITY
+    const expiries = this.inForce.flatMap(({ body }) => expiryOf(body) ?? [])
+    const dropAt = this.context.nowAt(Math.min(...expiries))
     const { revision } = this
     this.#mayLack &&= this.#lacksAny(this.#listExpected())
     if (!this.#mayLack) this.#waiting = undefined
@@ -61,7 +63,7 @@ export class Directives extends AnnexDocuments<Directive> {
     const until = this.#waiting?.until ?? now
     if (this.isBehind !== now < until) this.context.report('conditions')
     this.isBehind = now < until
-    return this.isBehind ? Math.min(until, offerAt ?? until) : offerAt
+    return Math.min(offerAt, dropAt, this.isBehind ? until : Number.POSITIVE_INFINITY)
   }
 
   protected override onListing(held: readonly string[]): void {

@@ -213,7 +213,8 @@ export class TurnRequests {
     const refusal = recovery?.findRefusal()
     if (refusal !== undefined) return this.#refuse(request, 'failed', refusal)
     // The time for the turn begins when the copy is complete.
-    if (recovery?.isCopying === true) request.lapsesAt = now + shortened(LAPSE_MS)
+    const copiedAt = recovery?.isCopying === true ? now : recovery?.copiedAt
+    if (copiedAt !== undefined) request.lapsesAt = Math.max(request.lapsesAt, copiedAt + shortened(LAPSE_MS))
     if (order?.isReload && object.server?.recipe === undefined)
       return this.#refuse(request, 'failed', 'only a server can be reloaded')
     const isStuck = outage.affects(object) && (outage.stall ?? object.state.handedOver) !== undefined

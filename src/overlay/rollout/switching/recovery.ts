@@ -2,7 +2,7 @@
 
 import { explainUnrecoverable, type RecoveryOrder } from '../../../statements/recovery-order.ts'
 import type { Done, HostCommand } from '../../protocol/events.ts'
-import type { RecoveryResult } from '../../protocol/lifecycle.ts'
+import { MOST_INTERRUPTIONS, type RecoveryResult } from '../../protocol/lifecycle.ts'
 import type { UpgradeOwner } from './upgrade.ts'
 
 const MAX_REASON = 600
@@ -22,6 +22,8 @@ export interface RecoveryOwner extends UpgradeOwner {
  * Only the commit is durable. A restart of the peer before it deletes the copy, and ends the order, which names one incarnation.
  */
 export class Recovery {
+  /** When the last copy was complete. */
+  copiedAt = Number.NEGATIVE_INFINITY
   readonly #owner: RecoveryOwner
   readonly #hash: string
   readonly #order: RecoveryOrder
@@ -30,6 +32,7 @@ export class Recovery {
   #attempt = 0
   /** The simulation objects whose state the copy has. */
   #hosted = ''
+  #lostCopies = 0
   #past: readonly number[] | undefined
   #awaited: { name: HostCommand['command']; proceed(event: Done, now: number): void } | undefined
 
@@ -65,9 +68,13 @@ export class Recovery {
       ?.problem
   }
 
-  /** A withheld simulation object has state, but no process that a copy could follow. */
+  /**
+   * A withheld simulation object has state, but no process that a copy could follow. An object may also crash more often than a
+   * copy can complete, and new copies would then hold its upgrades back forever. In both cases, the copy is made during the downtime.
+   */
   get #canCopyAhead(): boolean {
-    return this.#owner.isServing && this.#owner.state.withheld.length === 0
+    const { isServing, state } = this.#owner
+    return isServing && state.withheld.length === 0 && this.#lostCopies < MOST_INTERRUPTIONS
   }
 
   /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
@@ -76,12 +83,13 @@ export class Recovery {
     owner.recovery = this
     owner.upgrade?.abandonCopy()
     if (owner.upgrade !== undefined) owner.upgrade.wish = undefined
-    if (!this.#canCopyAhead || this.#hosted !== owner.current.hosted) this.dropCopy()
+    if (!this.#canCopyAhead || this.#hosted !== owner.current.hosted) this.#dropCopy()
     if (this.#canCopyAhead && this.#step === 'ordered') {
       this.#step = 'copying'
       this.#hosted = owner.current.hosted
-      this.#run({ command: 'copy', ...this.#id(), future: owner.futureSos.loaded() }, () => {
+      this.#run({ command: 'copy', ...this.#id(), future: owner.futureSos.loaded() }, (_, now) => {
         this.#step = 'copied'
+        this.copiedAt = now
       })
     }
     return this.isCopying ? 'copies its state' : owner.decision.dataUse?.sentence
@@ -132,6 +140,7 @@ export class Recovery {
     if (awaited?.name !== event.command || !isOwn) return false
     this.#awaited = undefined
     if (event.ok || event.command === 'serve' || event.command === 'abandon') awaited.proceed(event, now)
+    else if (event.command === 'copy' && event.interrupted === true) this.onCopyLost(event.attempt)
     else this.fail(event.command === 'prove' ? `it did not start on the recovered data: ${event.reason}` : event.reason)
     return true
   }
@@ -139,10 +148,17 @@ export class Recovery {
   /** The copy follows one process, so it is of no use once that has exited. Under the outage, the object is not started again. */
   onDied(): void {
     if (this.#step === 'warming') this.#owner.current.stop()
-    else if (!this.isSwitching) this.dropCopy()
+    else this.onCopyLost(this.#attempt)
   }
 
-  dropCopy(): void {
+  /** Under the outage, `warm` or `transform` copies the state again. */
+  onCopyLost(attempt: number): void {
+    if (attempt === 0 || attempt !== this.#attempt || this.isSwitching) return
+    this.#lostCopies += 1
+    this.#dropCopy()
+  }
+
+  #dropCopy(): void {
     if (this.#attempt > 0) this.#owner.run({ command: 'abandon', object: this.#order.object, attempt: this.#attempt })
     this.#step = 'ordered'
     this.#attempt = 0
@@ -163,7 +179,7 @@ export class Recovery {
 
   /** Gives up without starting the object. */
   abandon(): void {
-    if (!this.isCommitted) this.dropCopy()
+    if (!this.isCommitted) this.#dropCopy()
     this.#end()
   }
 

@@ -47,16 +47,17 @@ export class ClusterMember extends LonePeer {
   unitRun: string | undefined
 
   /** Version 1 is installed and ready on all members. */
-  constructor({ afterAbort, ...recipe }: Recipe = {}, unit?: string) {
+  constructor({ afterAbort, ...recipe }: Recipe = {}, unit?: string, kind: 'server' | 'class' = 'server') {
     super({ group: GROUP, isLean: false, annex: { obeys: ['remove'] } })
     this.past = false
     this.state({ what: 'roster', group: GROUP, number: 1, members: ['peer-a', B, C] })
     const uses: Constraint[] = afterAbort === true ? [{ kind: 'recipe', uses: ['afterAbort'] }] : []
     if (unit !== undefined) uses.push({ kind: 'unit', name: unit })
-    this.inject({ when: { kind: 'immediately' }, constraints: [{ kind: 'server', ...recipe }, ...uses] })
+    const own: Constraint = kind === 'server' ? { kind, ...recipe } : { kind: 'rolling', by: 'group', unavailable: 1 }
+    this.inject({ when: { kind: 'immediately' }, constraints: [own, ...uses] })
     this.answerAll('warm', 'transform', 'prove', 'serve', 'clean')
     this.connect()
-    this.probe(true)
+    if (kind === 'server') this.probe(true)
   }
 
   get shown(): ObjectRecord {
