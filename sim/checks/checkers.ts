@@ -271,7 +271,8 @@ export class Checkers implements MachineObserver {
     if (old !== null && current === null)
       this.#illegal(machine, after, `it has lost its committed version ${old.version}`)
     if (current === null || (old?.version === current.version && old.attempt === current.attempt)) return
-    this.#onCommit(machine, after, old?.version, current)
+    const isRecovered = after.recovery?.outcome === 'done' && after.recovery.order !== before?.recovery?.order
+    if (!isRecovered || old?.entry !== current.entry) this.#onCommit(machine, after, old?.version, current)
   }
 
   #illegal(machine: ObservedMachine, { object }: ObjectState, text: string): void {

@@ -77,6 +77,13 @@ export type HostChoice = number | 'reporter' | 'bystander'
 /** A change in the standing of the newest release, or the first rehearsal of its database, or a comparison of its data. It is `proven` once it is good, and has worked on every running host. */
 export type Moment = 'rehearsing' | 'comparing' | 'served' | 'halted' | 'cleared' | 'proven'
 
+/** What is killed when a command of a recovery begins or ends. */
+export interface RecoveryAmbush {
+  kills: 'peer' | 'process'
+  step: 'copy' | 'warm' | 'drain' | 'transform' | 'prove' | 'serve'
+  side: 'begins' | 'ends'
+}
+
 export type ApplicationDeed =
   | ({ what: 'deploy' } & ReleasePlan)
   /** `back` counts the releases from the newest one. */
@@ -97,6 +104,8 @@ export type ApplicationDeed =
   | { what: 'on' | 'hold' | 'lose'; host: HostChoice }
   /** `remove` loses a host and tells the fleet so. `restore` restarts it from the last `back-up`, and `damage` with unreadable reports. */
   | { what: 'remove' | 'restore' | 'damage'; host: HostChoice }
+  /** `back` counts the host's earlier states from the newest one. */
+  | { what: 'recover'; host: HostChoice; back: number; ambush?: RecoveryAmbush }
   | { what: 'trouble'; kind: TroubleKind; host: HostChoice | 'all'; lastsMs: number }
   | { what: 'off'; host: HostChoice; isClean: boolean }
   /** No request arrives for `quietMs`, so the hosts that return have nothing to report at first. */

@@ -73,6 +73,16 @@ export const PREMISES = {
     'law 19: a host finds a loss after others have committed',
     'law 19: a host learns what the old version changes by starting',
     'law 20: the operator follows the last line after an automatic rollback',
+    'law 22: only an earlier state has a write',
+    'law 22: the limit evicts an earlier state',
+    'law 22: a recovery brings lost writes back',
+    'law 22: a recovery fails',
+    'law 22: a recovery is ordered during a roll-out',
+    'law 22: a host is restored while its order is valid',
+    "law 22: a peer is killed before a recovery's commit",
+    "law 22: a peer is killed after a recovery's commit",
+    "law 22: a process is killed before a recovery's commit",
+    "law 22: a process is killed after a recovery's commit",
     'remedies: the operator follows a remedy'
   ]
 } as const

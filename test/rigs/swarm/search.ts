@@ -4,13 +4,14 @@ import { writeSync } from 'node:fs'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { readCommit } from '../../../sim/runs/git-commit.ts'
 import { delayOptimization } from '../../../sim/runs/optimizing.ts'
-import { type ApplicationEpisode, drawApplicationEpisode } from '../../../sim/swarm/application-episode.ts'
+import type { ApplicationEpisode } from '../../../sim/swarm/application-episode.ts'
 import { drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
 import type { Breach, Journal } from '../../../sim/swarm/journal.ts'
 import { PREMISES, type Premise, tallyPremises } from '../../../sim/swarm/premises.ts'
 import { simplifyApplicationEpisode, simplifyEpisode } from '../../../sim/swarm/shrink.ts'
 import { type Simplify, shrink } from '../../../sim/swarm/shrinker.ts'
 import { playApplication } from './application/play.ts'
+import { drawEpisodeWithRecoveries } from './application/recovery-steps.ts'
 import { play } from './play.ts'
 
 export interface SearchOptions {
@@ -40,7 +41,7 @@ interface Tester<Played> {
 
 const operator: Tester<Episode> = { draw: drawEpisode, play, simplify: simplifyEpisode }
 const application: Tester<ApplicationEpisode> = {
-  draw: drawApplicationEpisode,
+  draw: drawEpisodeWithRecoveries,
   play: playApplication,
   simplify: simplifyApplicationEpisode
 }

@@ -7,8 +7,9 @@ import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import { RestartPlan } from '../../../../node/cli/rollout/restart-plan.ts'
 import type { Content, Making, Settled } from '../../../../node/cli/rollout/statement.ts'
 import type { Said } from '../../../../sim/fleet/operator.ts'
+import type { Machine } from '../../../../sim/machine/machine.ts'
 import { hash64 } from '../../../../sim/names.ts'
-import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
+import type { RecoveryAmbush, ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { Remedy, RemedyOption } from '../../../../src/remedy.ts'
 import { NO_END } from '../../../../src/statements/describe.ts'
@@ -75,6 +76,17 @@ export class ApplicationCommands {
   /** Runs an `upstart` command, and returns the advice of its refusal. */
   async readAdvice(args: string[]): Promise<Remedy> {
     return (await this.#attempt(args))?.remedy ?? []
+  }
+
+  /** Signs the order of `upstart recover`, and gives it to the host itself, as that command does. */
+  recover(machine: Machine, back: number, ambush?: RecoveryAmbush): void {
+    const { retention, fleet } = this.#site
+    const order = retention.describeOrder(machine, back)
+    if (order === undefined) return
+    const body = { ...this.#nextHeader(), what: 'recover', role: 'targets', ...order } as const
+    retention.onOrdered(machine, body, ambush)
+    machine.step({ type: 'inject', request: -1, topic: 'directive', bytes: fleet.world.makeDocument(body) })
+    if (ambush !== undefined) retention.awaitAmbush()
   }
 
   async #attempt(args: string[]): Promise<Refusal | undefined> {

@@ -33,6 +33,7 @@ export async function playApplication(episode: ApplicationEpisode, Daemon?: type
       if (alone !== undefined) judgeEndings(site, alone[at]!)
       if (journal.breaches.length > 0) return journal
     }
+    site.retention.finish()
     await new Recovery(site, commands).play(episode)
     if (journal.breaches.length === 0) site.findForgottenMarks()
   } catch (error) {
@@ -127,6 +128,8 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
       return site.backUp()
     case 'restore':
       return site.restore(findHost(site, deed.host))
+    case 'recover':
+      return commands.recover(findHost(site, deed.host), deed.back, deed.ambush)
     case 'damage':
       return site.damageReports(findHost(site, deed.host))
     default: {

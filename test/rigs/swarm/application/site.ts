@@ -27,6 +27,7 @@ import { beginRehearsal, judgeRehearsedRun, watchRehearsals } from './database-l
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
+import { Retention } from './retention-law.ts'
 import { judgeRevert } from './revert-law.ts'
 import { beginTest, judgeTestedStart } from './smoke-law.ts'
 import {
@@ -75,6 +76,7 @@ export class ApplicationSite implements Witness {
   readonly journal = new Journal(() => this.now)
   readonly chronicle = new Chronicle()
   readonly troubles: Troubles = new Troubles(this)
+  readonly retention: Retention
   readonly fleet: Simulator
   readonly random: Generator
   /** What the peer of each machine has been told. */
@@ -108,6 +110,7 @@ export class ApplicationSite implements Witness {
     Daemon = SimulatedDaemon
   ) {
     this.#data = new HostData(this, clearsSessions)
+    this.retention = new Retention(this, seed)
     this.#unconfined = unconfined
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
@@ -226,6 +229,7 @@ export class ApplicationSite implements Witness {
       const installed = host.servedVersion(OBJECT)
       if (installed === 0 || BEGUN.has(objects[OBJECT]!.phase)) continue
       machine.backUp()
+      this.retention.backUp(machine)
       this.#backups.set(machine, { told: this.told[index]!.copy(), installed, hops: [...this.#hops.get(index)!] })
     }
   }
@@ -239,6 +243,7 @@ export class ApplicationSite implements Witness {
       this.journal.meet('law 2: the reporter of a halt is restored from an earlier disk')
     this.switchOff([machine], false)
     machine.restore()
+    this.retention.restore(machine)
     this.fleet.checkers.onRestored(machine)
     this.told[index] = backup.told.copy()
     this.chronicle.installed.set(index, backup.installed)
@@ -273,9 +278,11 @@ export class ApplicationSite implements Witness {
   }
 
   onCommand(node: number, command: HostCommand): void {
-    if (command.object !== OBJECT || !('version' in command)) return
-    const release = this.chronicle.get(command.version)!
+    if (command.object !== OBJECT) return
     const machine = this.fleet.machines[node]!
+    this.retention.onCommand(machine, command)
+    if (!('version' in command) || this.retention.isOfRecovery(machine, command)) return
+    const release = this.chronicle.get(command.version)!
     if (command.command === 'warm' && release.version !== this.chronicle.installed.get(node))
       this.#judgeProvisions(machine, release, 'loads')
     if (command.command === 'serve') this.#data.judgeCommit(machine, release)
@@ -305,6 +312,7 @@ export class ApplicationSite implements Witness {
   }
 
   #onStep(machine: Machine, event: Event, effects: readonly Effect[], head: number): void {
+    this.retention.onStep(machine, event, effects)
     judgeClearing(this, machine)
     judgeSending(this, machine, effects)
     watchRehearsals(this, machine, event, effects)
@@ -323,6 +331,7 @@ export class ApplicationSite implements Witness {
     const { chronicle } = this
     const machine = this.fleet.machines[node]!
     if (chronicle.installed.get(node) !== version) this.note(`${machine.id} serves version ${version}`)
+    this.retention.onServing(machine, version)
     this.#publishHops(machine, version)
     chronicle.installed.set(node, version)
     chronicle.get(version)!.wasServed = true
@@ -333,7 +342,7 @@ export class ApplicationSite implements Witness {
 
   #crashSoon(machine: Machine, version: number): void {
     this.#doomed.add(machine)
-    this.#after(CRASH_AFTER_MS, () => {
+    this.after(CRASH_AFTER_MS, () => {
       this.#doomed.delete(machine)
       if (machine.host.servedVersion(OBJECT) === version) this.#crash(machine, this.chronicle.get(version)!)
     })
@@ -382,7 +391,7 @@ export class ApplicationSite implements Witness {
     const { durationMs, end } = beginTest(this, machine, effect)
     this.note(`${machine.id} begins the smoke test of version ${version}`)
     this.#beginTask(machine, task)
-    this.#after(durationMs, () => {
+    this.after(durationMs, () => {
       if (!machine.up || machine.process !== process) return
       this.#endTask(machine, task)
       const isServed = machine.host.servedVersion(OBJECT) === version
@@ -397,6 +406,10 @@ export class ApplicationSite implements Witness {
   #beginTask(machine: Machine, task: string): void {
     this.#tasks.set(machine, task)
     this.#post(machine, { type: 'data-use', object: OBJECT, reason: { kind: 'task', sentence: 'waits for task 1' } })
+  }
+
+  hasTask(machine: Machine): boolean {
+    return this.#tasks.has(machine)
   }
 
   #endTask(machine: Machine, task: string): void {
@@ -449,6 +462,7 @@ export class ApplicationSite implements Witness {
     for (const machine of this.running) judgeFetching(this, machine)
     for (const knowledge of this.told) knowledge.look(this.fleet.machines, this.now >= this.quietUntilMs)
     this.#countSoaks()
+    this.retention.look()
     const restMs = this.now - this.activeAtMs
     if (restMs >= REST_MS && restMs % REST_MS < LOOK_MS) judgeRest(this)
   }
@@ -500,12 +514,12 @@ export class ApplicationSite implements Witness {
     if (this.now >= this.quietUntilMs) this.#clients.visit(this.running)
   }
 
-  #after(ms: number, act: () => void): void {
+  after(ms: number, act: () => void): void {
     this.fleet.kernel.after(ms, EventKind.cluster, 0, 0, act)
   }
 
   #repeat(intervalMs: number, act: () => void): void {
-    this.#after(intervalMs, () => {
+    this.after(intervalMs, () => {
       act()
       this.#repeat(intervalMs, act)
     })
