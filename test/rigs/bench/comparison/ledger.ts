@@ -28,6 +28,9 @@ const insert = db.prepare(\`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i 
   INSERT INTO entries (account, cents, text) SELECT i % 1000, i, hex(randomblob(100)) FROM n\`)
 createServer(({ method, url }, response) => {
   if (method === 'POST') insert.run(Number(url.slice(1)))
+  // The rows are spread over the table, and the last ones stay.
+  const lose = () => db.prepare('DELETE FROM entries WHERE id IN (SELECT value FROM json_each(?))').run(decodeURI(url.slice(1)))
+  if (method === 'DELETE') return response.end(String(lose().changes))
   response.end(url === '/last' ? String(db.prepare('SELECT max(id) AS id FROM entries').get().id) : release)
 }).listen(process.env.PORT, '127.0.0.1')
 `
@@ -117,6 +120,34 @@ export class Ledger implements AsyncDisposable {
     }
     assert.equal(Number(await ask(this.#port, 'GET', '/last')), this.#rows)
     return { releaseMs: servedAt! - begunAt, longestWaitMs }
+  }
+
+  /** Deletes rows, and recovers them from the state before the last release while a client writes. `releaseMs` is the command's time. */
+  async measureRecovery(count: number): Promise<Measured> {
+    const ids = Array.from({ length: count }, (_, at) => 1 + Math.floor((at * this.#rows) / (count + 1)))
+    assert.equal(Number(await ask(this.#port, 'DELETE', `/[${ids}]`)), count)
+    execFileSync('sync', ['-f', this.#site.directory])
+    const { states } = await this.#recover()
+    const { name } = states.find(({ version }: { version: number }) => version === this.#release - 1)
+    let longestWaitMs = 0
+    const writeOne = async (): Promise<void> => {
+      const begun = performance.now()
+      await this.#write(1)
+      longestWaitMs = Math.max(longestWaitMs, performance.now() - begun)
+    }
+    const begunAt = performance.now()
+    await using traffic = new Traffic(writeOne, WRITE_INTERVAL_MS)
+    const { lacks } = await this.#recover('--from', name, '--only', 'entries', '--yes')
+    const releaseMs = performance.now() - begunAt
+    await traffic.more(1)
+    assert.equal(lacks[0].returned, count)
+    return { releaseMs, longestWaitMs }
+  }
+
+  async #recover(...flags: string[]): Promise<any> {
+    const access = ['--root', 'root.json', '--peer', this.#site.fleet.bootstrap[0]!, '--sign', 'me', '--json']
+    const said = await this.#site.upstart('recover Ledger --host b', 0, ...flags, ...access)
+    return JSON.parse(said.trimEnd().split('\n').at(-1)!)
   }
 
   [Symbol.asyncDispose](): Promise<void> {
