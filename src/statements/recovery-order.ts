@@ -16,11 +16,11 @@ export const selectionSchema = z.strictObject({
   overwrite: z.boolean().optional(),
   /** A later state. Whatever has changed since then is a later write, and stays. */
   unchangedSince: stateNameSchema.optional(),
-  /** Whether the last rows of a table, if they differ, are the earlier rows or have only taken their ids. */
+  /** Whether the last numbered rows or items, if they differ, are the earlier ones or have only taken their ids. */
   ids: z.enum(['same', 'reused']).optional(),
   /** The earlier name of an item, and its present one. */
   renamed: z
-    .array(z.tuple([itemSchema, itemSchema]))
+    .array(z.tuple([itemSchema, itemSchema.refine((name) => !name.split('/').includes('..'))]))
     .max(MAX_ITEMS)
     .optional(),
   /** The migrations in between through which the state of a class passes. @default forms */

@@ -53,8 +53,8 @@ export function listReturns(lacks: readonly Lack[], overwrite: boolean, isDone: 
       ...(returned === 0 ? [] : [`${isDone ? 'put back' : 'to put back'}: ${countOf(lack, returned)}`]),
       ...left(overwrite ? 0 : differing, 'because only --overwrite replaces what differs'),
       ...left(edited, 'because of a later write'),
-      ...left(doubtful, 'because later rows may have taken the ids'),
-      ...left(forbidden, `because that is now forbidden (${reasons.join('; ')})`),
+      ...left(doubtful, 'because later data may have taken the ids'),
+      ...left(forbidden, `because the present does not allow them (${reasons.join('; ')})`),
       ...describeObstacle(lack)
     ]
     const lines = [...parts, ...(isDone ? [] : lack.examples.map((one) => `  ${one}`))]

@@ -87,20 +87,21 @@ class PuttingBack {
     const has = (test: (lack: Lack) => boolean, remedy: Remedy): Remedy => (lacks.some(test) ? remedy : [])
     const isDropped = ({ unit, obstacle, missing }: Lack): boolean =>
       unit === 'row' && obstacle !== undefined && missing > 0
-    const mayHaveOtherIds = ({ unit, doubtful, forbidden }: Lack): boolean => unit === 'row' && doubtful + forbidden > 0
+    const mayAsk = this.#selection.ids === undefined
     return [
       ...has(
-        (one) => mayHaveOtherIds(one) && this.#selection.ids === undefined && one.doubtful > 0,
-        [
-          ...this.again('if those are the earlier rows, with later edits', { ids: 'same' }),
-          ...this.again('if they are later rows, so that the earlier ones need new ids', { ids: 'reused' })
-        ]
+        (one) => mayAsk && one.doubtful > 0,
+        this.again('if the ids are still those of the earlier data', { ids: 'same' })
+      ),
+      ...has(
+        (one) => mayAsk && one.doubtful > 0 && one.unit === 'row',
+        this.again('if later rows have taken them, so that the earlier rows need new ids', { ids: 'reused' })
       ),
       ...has(isDropped, [
         option('repair', 'if it was dropped', step('deploy a release that creates it again, and repeat this command')),
         ...this.again('if it has another name', {}, '--renamed', 'OLD=NEW')
       ]),
-      ...has((one) => one.obstacle !== undefined || one.forbidden > 0, this.#download)
+      ...has((one) => countLeft(one) > 0, this.#download)
     ]
   }
 
@@ -118,12 +119,14 @@ class PuttingBack {
   }
 
   /** @param hash that of the order, if the recovery has taken place */
-  conclude(lacks: readonly Lack[], headline: string, hash?: string): Answer {
-    const isLeft = lacks.some((one) => countLeft(one) > 0)
+  conclude({ lacks, isComplete }: Pick<Survey, 'lacks' | 'isComplete'>, headline: string, hash?: string): Answer {
+    const isLeft = !isComplete || lacks.some((one) => countLeft(one) > 0)
     const outcome = isLeft ? 'waits for you' : hash === undefined ? 'nothing to do' : 'done'
     const text = [headline, ...listReturns(lacks, this.#selection.overwrite === true, hash !== undefined)].join('\n')
     const code = EXIT_CODES[isLeft ? 'waits for you' : 'done']
-    return withNextSteps({ json: { outcome, hash, lacks: toJson(lacks) }, text, code }, this.adviseOn(lacks))
+    const look = advise('inspect', 'to see what the present lacks, run', this.#host.commandWith(...this.from))
+    const next = outcome === 'nothing to do' ? look : this.adviseOn(lacks)
+    return withNextSteps({ json: { outcome, hash, lacks: toJson(lacks) }, text, code }, next)
   }
 
   /** Resolves with undefined when the time is over. @throws Refusal unless the host has recovered the data */
@@ -176,7 +179,7 @@ export async function putBack(
       fix: advise('inspect', 'to see its items, run', host.commandWith(...putting.from))
     })
   if (lacks.every(({ returned }) => returned === 0))
-    return withNotes(putting.conclude(lacks, `there is nothing to put back into ${object} on ${name}`), skipped)
+    return withNotes(putting.conclude(survey, `there is nothing to put back into ${object} on ${name}`), skipped)
   const preview = listReturns(lacks, selection.overwrite === true, false)
   for (const line of [`${object} on ${name}:`, ...preview, ...skipped, ...putting.warn()]) printMessage(terminal, line)
   if (yes !== true && (await askYesOrNo(terminal, 'Put this back? Clients wait as they do for a release.')) !== true)
@@ -194,11 +197,11 @@ export async function putBack(
   const result = await putting.awaitResult(hash, forMs, terminal)
   if (result !== undefined)
     return putting.conclude(
-      result.lacks ?? [],
+      { ...survey, lacks: result.lacks ?? [] },
       `recovered ${object} on ${name}, which also keeps the state from before`,
       hash
     )
-  const text = `time is over: after ${formatDuration(forMs)}, ${name} is still at work, and goes on`
+  const text = `time is over: after ${formatDuration(forMs)}, ${name} has not yet reported a result`
   const waiting = { json: { outcome: 'time is over', hash }, text, code: EXIT_CODES['time is over'] }
   return withNextSteps(waiting, putting.again('to see what is still lacking'))
 }
@@ -210,7 +213,7 @@ async function leaveForSigning(bytes: Uint8Array, hash: string): Promise<never> 
     step('have the holders of the release keys sign it within a day', upstart`sign ${path} --key KEYFILE`),
     step('send it', upstart`inject ${path}`)
   ]
-  throw new Refusal('UnderThreshold', 'the order needs the release keys, so it was not sent', {
+  throw new Refusal('UnderThreshold', 'the recovery needs the release keys, so it has not begun', {
     fix: [option('proceed', null, ...steps)]
   })
 }

@@ -45,7 +45,7 @@ export const recoverCommand = defineCommand<RecoverOptions>({
       .addOption(
         new Option(
           '--ids <answer>',
-          'whether the last rows of a table, if they differ, are the same rows, or later rows that have reused the ids'
+          'whether the last numbered rows or entries, if they differ, are the same ones, or later ones that have reused the ids'
         ).choices(['same', 'reused'])
       )
       .option(

@@ -135,7 +135,7 @@ function select(host: RecoveryHost, { states }: HostStates, state: KeptState, op
   if (parsed.success) return parsed.data
   throw new Refusal(
     'Usage',
-    `--only and --renamed each take at most ${MAX_ITEMS} items, and none that is empty or very long`,
+    `--only and --renamed each take at most ${MAX_ITEMS} items, and none that is empty, is very long or contains ".."`,
     {
       fix: 'name a directory, a prefix or a pattern with "*", or recover in several steps'
     }

@@ -1,4 +1,4 @@
-/** The direct connection of `recover` to its host. No other peer sees the names and the examples, which are users' data. */
+/** The direct connection of `recover` to its host. No other peer sees the examples, which are users' data. */
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, type RemedyCommand, upstart } from '../../../src/remedy.ts'

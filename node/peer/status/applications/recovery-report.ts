@@ -38,7 +38,9 @@ export const surveySchema = z.object({
   /** The selected items that the earlier state does not have. */
   unmatched: z.array(z.string()),
   /** What could not be compared, and why. */
-  skipped: z.array(z.string())
+  skipped: z.array(z.string()),
+  /** It is false if an error or a lack of space is among the reasons. */
+  isComplete: z.boolean()
 })
 
 export type Survey = z.infer<typeof surveySchema>

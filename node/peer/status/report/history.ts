@@ -182,7 +182,8 @@ export function historyOf(peer: PeerQueries, maxEntries = Number.POSITIVE_INFINI
       at: receivedAt(hash),
       hash,
       keys: [...keys],
-      directive: body
+      // Any client may read the history, and the items of a recovery may be users' data.
+      directive: body.what === 'recover' ? { ...body, only: [], renamed: undefined } : body
     })
   )
   return {

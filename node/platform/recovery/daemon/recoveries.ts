@@ -34,6 +34,8 @@ interface Visit {
 export class Recoveries implements RecoveryRequests {
   readonly #peer: SurveyingPeer
   readonly #visits = new Map<string, Visit>()
+  /** The directives whose downloads have begun. A new visit would begin again with the first part. */
+  readonly #downloads = new Set<string>()
   readonly #attempts = new Map<string, { hash: string; attempt: RecoveryAttempt }>()
 
   constructor(peer: SurveyingPeer) {
@@ -92,13 +94,14 @@ export class Recoveries implements RecoveryRequests {
     if (order?.peer !== core.id || order.client !== client)
       throw new Refusal('Unsigned', 'the release keys have not allowed this client to download a state')
     const { object } = order
-    if (this.#visits.get(object)?.client !== client && loop.time() >= 1000 * order.until)
-      throw new Refusal('Expired', 'the download was interrupted, or has begun too late', {
-        fix: 'run the command again'
-      })
-    const { className, module } = (await this.#findRunning(object)).link
-    const code = { className, module: module!, owner: undefined }
-    const part = await this.#poll(object, client, (session) => session.readPart(order.state, code))
+    const isOver = this.#downloads.has(hash) || loop.time() >= 1000 * order.until
+    if (isOver && this.#visits.get(object)?.client !== client)
+      throw new Refusal('Expired', 'the download was interrupted', { fix: 'run the command again' })
+    this.#downloads.add(hash)
+    const part = await this.#poll(object, client, async (session) => {
+      const { className, module } = (await this.#findRunning(object)).link
+      return await session.readPart(order.state, { className, module: module!, owner: undefined })
+    })
     if (part?.skipped !== undefined) void this.#endVisit(object)
     return part
   }

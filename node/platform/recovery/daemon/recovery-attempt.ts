@@ -6,7 +6,7 @@ import { type SurveyingPeer, SurveySession } from './survey-session.ts'
 
 /**
  * The survey and the copying of files happen while the object serves. During the downtime, only the places that the survey has found
- * are compared again and written, so a write that has arrived in between stays.
+ * are compared again and written, so a write that has arrived in between stays. A table without a rowid or a key is read whole.
  */
 export class RecoveryAttempt implements AttemptExtension {
   /** What has been put back. It is known once the new state is complete. */
@@ -51,7 +51,7 @@ export class RecoveryAttempt implements AttemptExtension {
   }
 
   async #survey(): Promise<SurveySession> {
-    if (this.#selection.only.length === 0) throw new Error('the order selects nothing')
+    if (this.#selection.only.length === 0) throw new Error('the command selects nothing')
     const session = new SurveySession(this.#peer, this.#object, this.#ended.signal, [this.#directory])
     this.#session = session
     const obstacle = findFormatObstacle(await session.survey(this.#selection), this.#selection)

@@ -109,8 +109,8 @@ export class SurveySession implements AsyncDisposable {
     this.#snapshot ??= this.#takeSnapshot(reader)
     const states = { earlier: earlier.path, since: since?.path, present: this.#present, snapshot: await this.#snapshot }
     const space = { work: this.#work, reserveBytes: neededBytes(0) }
-    const { lacks, skipped, unmatched } = await reader.run('survey', { ...states, ...space, selection, scratchTables })
-    return { lacks, skipped, unmatched, handWritten: earlier.handWritten }
+    const found = await reader.run('survey', { ...states, ...space, selection, scratchTables })
+    return { ...found, handWritten: [...earlier.handWritten, ...(since?.handWritten ?? [])] }
   }
 
   /** Lets the service go first. The copy for the snapshot keeps its priority, because the service pauses for its end. */
@@ -201,6 +201,7 @@ export class SurveySession implements AsyncDisposable {
     for (const { version: to } of listStops(schema, object, { version, entry }, this.#current.version)) {
       const next = await this.#migrate(path, version, to, migrations === 'all').catch((cause: unknown) => {
         throw new Refusal('NoKeptData', `its data cannot be converted to version ${to}: ${errorMessage(cause)}`, {
+          fix: 'take it as it is with --migrations none, or download it with --out DIRECTORY',
           cause
         })
       })

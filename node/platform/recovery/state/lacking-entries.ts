@@ -5,13 +5,14 @@ import { decodeStored } from '../../../base/encoding/value-codec.ts'
 import { ObjectState, STATE_FILE } from '../../../base/sqlite/object-state.ts'
 import { StoredState } from '../../../library/forms/link-state.ts'
 import type { Gap } from '../../rehearsal/report.ts'
-import { prefixOf } from '../../rehearsal/responses/fields.ts'
+import { fieldPath, prefixOf, ROOT } from '../../rehearsal/responses/fields.ts'
 import { visitChangedEntries } from '../../rehearsal/state/compared-entries.ts'
 import { type Inventory, openCopy, ownEntries } from '../../rehearsal/state/inventory.ts'
 import { Tally } from '../../rehearsal/state/tally.ts'
 import { type Pair, valuesOf } from './blanked-values.ts'
 import { type Lacks, namesOf } from './lacks.ts'
 import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
+import { Doubts, resemble } from './reused-ids.ts'
 
 /** Keys without a separator have the empty prefix, which this pattern selects. */
 const subjectOf = (prefix: string): string => prefix || '*'
@@ -21,6 +22,9 @@ function placeOf(key: string): Place {
   return { unit: 'entry', subject, name: key, names: [subject, ...namesOf(key)] }
 }
 
+/** A key that ends with a number, such as `note/7` or `note-7`. A random key may merely end with digits. */
+const NUMBERED = /^((?:.*[/:])?\D*)(\d+)$/s
+
 type Read = (key: string) => Value
 
 export class LackingEntries {
@@ -29,6 +33,8 @@ export class LackingEntries {
   readonly #since: string | undefined
   /** The keys of which something is to be put back. */
   readonly #due: string[] = []
+  /** The numbers that later entries may have taken, by the part of the keys before them. */
+  readonly #doubts = new Map<string, Doubts>()
 
   /** @param since the directory of the state of `unchangedSince` */
   constructor(lacks: Lacks, earlier: Inventory, since: string | undefined) {
@@ -102,22 +108,39 @@ export class LackingEntries {
     }
   }
 
+  #isDoubtful(key: string, readEarlier: Read, readPresent: Read, listEndings: (stem: string) => string[]): boolean {
+    const [, stem, id] = NUMBERED.exec(key) ?? []
+    if (stem === undefined || this.#lacks.selection.ids === 'same') return false
+    const { names } = placeOf(key)
+    const isEvidence = (field: string): boolean => this.#lacks.isEvidence(names, fieldPath(ROOT, field))
+    const compare = (one: string) => resemble(readEarlier(stem + one), readPresent(stem + one), isEvidence)
+    const doubts = this.#doubts.getOrInsertComputed(stem, () => new Doubts(listEndings(stem), compare))
+    return doubts.has(id!, readPresent(key) === undefined ? 'missing' : compare(id!))
+  }
+
   /** The function returns what an earlier entry makes of the present one, or undefined if that stays as it is. */
   #openMerging(stores: DisposableStack, readPresent: Read) {
     const readEarlier = this.#open(stores, this.#earlier.directory)
     const readSince = this.#since === undefined ? undefined : this.#open(stores, this.#since)
-    const overwrite = this.#lacks.takes('differing')
+    const store = stores.use(openCopy(this.#earlier.locate(join(this.#earlier.directory, STATE_FILE))))
+    const numbered = store.prepare(
+      "SELECT key FROM entry WHERE space = 'object' AND key >= ?1 || '0' AND key < ?1 || ':'"
+    )
+    const listEndings = (stem: string): string[] => numbered.all(stem).map(({ key }) => String(key).slice(stem.length))
+    const readRenamed: Read = (key) => readPresent(this.#lacks.findRenamed(key) ?? key)
     return (earlierKey: string, decide: Decide): { key: string; value: Value } | undefined => {
       const key = this.#lacks.findRenamed(earlierKey) ?? earlierKey
       const was = readEarlier(earlierKey)
       const now = readPresent(key)
       const since = readSince === undefined ? now : readSince(key)
+      const isDoubtful = this.#isDoubtful(earlierKey, readEarlier, readRenamed, listEndings)
       if (now === undefined) {
-        const isEdited = since !== undefined
-        const isTaken = decide({ field: undefined, kind: 'missing', isEdited, describe: () => 'it is missing' })
+        const doubt = isDoubtful ? 'doubtful' : undefined
+        const stays = since === undefined ? doubt : 'edited'
+        const isTaken = decide({ field: undefined, kind: 'missing', stays, describe: () => 'it is missing' })
         return isTaken ? { key, value: was } : undefined
       }
-      const value = mergeValues({ was, now, since }, overwrite, decide) as Value
+      const value = mergeValues({ was, now, since, isDoubtful }, this.#lacks, placeOf(earlierKey), decide) as Value
       return value === now ? undefined : { key, value }
     }
   }

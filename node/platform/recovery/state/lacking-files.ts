@@ -19,11 +19,14 @@ import { explainError, placeOf as gapPlaceOf } from '../../rehearsal/coverage.ts
 import type { Gap } from '../../rehearsal/report.ts'
 import { groupOf } from '../../rehearsal/responses/fields.ts'
 import { isDatabase, isFile, listData, listJournals, objectFiles } from '../../rehearsal/state/inventory.ts'
+import { isSegment } from '../../rehearsal/state/segment-files.ts'
 import { type Lacks, namesOf } from './lacks.ts'
 import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
 
 const MAX_JSON_BYTES = 16 * 1024 * 1024
 const STAGED = '.recovered'
+/** Such a file belongs to a process that has ended, and could keep the service from starting. */
+const OF_PROCESS = /\.(pid|lock)$/
 
 const placeOf = (file: string): Place => ({ unit: 'file', subject: groupOf(file), name: file, names: namesOf(file) })
 
@@ -38,6 +41,13 @@ export function listDataFiles(state: string): ReturnType<typeof listData> {
     skipped: skipped.filter(([file]) => !Object.hasOwn(shipped, file))
   }
 }
+
+/** Whether a parent of a file is no directory. It may be a symlink that leads out of the state. */
+const isBarred = (root: string, file: string): boolean =>
+  parentsOf(file).some((parent) => statusOf(join(root, parent))?.isDirectory() === false)
+
+/** Other files may have such names too. */
+const journalsOf = (path: string): string[] => (isDatabase(path) ? listJournals(path) : [])
 
 /** Whether two paths have the same bytes, or are both databases, which are compared by their rows. */
 function isAlike(one: string, other: string): boolean {
@@ -86,19 +96,33 @@ export class LackingFiles {
     const root = objectFiles(present)
     const data = readMigration(root)?.data
     const paths = data && new ApplicationPaths({ data, scratch: [] })
-    const gaps = skipped.map(([file, why]): Gap => ({ ...gapPlaceOf('file', file), ...why }))
-    const isCompanion = (file: string): boolean =>
-      withoutCompanionSuffix(file) !== file && files.has(withoutCompanionSuffix(file))
-    const own = [...files.keys()].filter((file) => !isCompanion(file))
-    for (const file of own) {
+    const isSelected = (file: string): boolean => this.#lacks.touches(namesOf(file))
+    const gaps = skipped.flatMap(([file, why]): Gap[] =>
+      isSelected(file) ? [{ ...gapPlaceOf('file', file), ...why }] : []
+    )
+    const isCompanion = (file: string): boolean => {
+      const base = withoutCompanionSuffix(file)
+      return base !== file && files.has(base) && isDatabase(join(this.#earlier, base))
+    }
+    const isStale = (file: string): boolean => OF_PROCESS.test(file) && !this.#lacks.selection.only.includes(file)
+    const own = [...files.keys()].filter((file) => !isCompanion(file) && !isStale(file))
+    const stores = new Set(own.filter((file) => isSegment(file, files)).map(dirname))
+    const findObstacle = (file: string): string | undefined => {
+      const name = this.#nameOf(file)
+      // The next release would drop it, and a volume may have taken its place.
+      if (paths?.isData(name) === false) return 'it is no longer in "data"'
+      const isMixed = stores.has(dirname(file)) && statusOf(join(root, dirname(name))) !== undefined
+      return isMixed ? 'files of two times would corrupt this store' : undefined
+    }
+    for (const file of own.filter(isSelected)) {
       const place = placeOf(file)
       this.#lacks.know(place.names)
       try {
         const result = this.#merge(file, root, noting(this.#lacks, place))
         if (result === undefined) continue
-        // The next release would drop it, and a volume may have taken its place.
-        if (paths?.isData(this.#nameOf(file)) === false) this.#lacks.of(place).obstacle = 'it is no longer in "data"'
-        else this.#due.set(file, result === 'whole')
+        const obstacle = findObstacle(file)
+        if (obstacle === undefined) this.#due.set(file, result === 'whole')
+        else this.#lacks.of(place).obstacle = obstacle
       } catch (error) {
         gaps.push({ ...gapPlaceOf('file', file), ...explainError(error) })
       }
@@ -121,8 +145,7 @@ export class LackingFiles {
     for (const file of this.#due.keys()) {
       const name = this.#nameOf(file)
       const path = join(root, name)
-      const isInTheWay = (parent: string): boolean => statusOf(join(root, parent))?.isDirectory() === false
-      if (parentsOf(name).some(isInTheWay) || statusOf(path)?.isFile() === false) {
+      if (isBarred(root, name) || statusOf(path)?.isFile() === false) {
         this.#lacks.forbid(placeOf(file), 'something of another type has taken its place')
         continue
       }
@@ -144,16 +167,20 @@ export class LackingFiles {
     const was = join(this.#earlier, file)
     const now = join(root, this.#nameOf(file))
     const since = this.#since === undefined ? now : join(this.#since, this.#nameOf(file))
+    if (isBarred(root, this.#nameOf(file)))
+      return decide({ field: undefined, stays: undefined, ...describeWhole(statusOf(was)!, undefined) })
+        ? 'whole'
+        : undefined
     if (isAlike(was, now)) return undefined
     const present = isFile(now) ? statusOf(now) : undefined
     const json = readJson(now)
     const earlier = json && readJson(was)
     if (json === undefined || earlier === undefined) {
-      const isEdited = since !== now && !isAlike(since, now)
-      return decide({ field: undefined, isEdited, ...describeWhole(statusOf(was)!, present) }) ? 'whole' : undefined
+      const stays = since === now || isAlike(since, now) ? undefined : 'edited'
+      return decide({ field: undefined, stays, ...describeWhole(statusOf(was)!, present) }) ? 'whole' : undefined
     }
     const versions = { was: earlier.value, now: json.value, since: since === now ? json.value : readJson(since)?.value }
-    const merged = mergeValues(versions, this.#lacks.takes('differing'), decide)
+    const merged = mergeValues(versions, this.#lacks, placeOf(file), decide)
     if (merged === json.value) return undefined
     const indentation = /^[ \t]+(?=\S)/m.exec(json.text)?.[0]
     return { text: JSON.stringify(merged, null, indentation) + json.text.slice(json.text.trimEnd().length) }
@@ -163,7 +190,7 @@ export class LackingFiles {
   #stageOne(directory: string, file: string): string[] {
     const from = join(this.#earlier, file)
     const to = join(directory, STAGED, file)
-    const suffixes = ['', ...listJournals(from)]
+    const suffixes = ['', ...journalsOf(from)]
     makeDirectories(dirname(to))
     for (const suffix of suffixes) if (!isFile(to + suffix)) copyInto(from + suffix, to + suffix)
     return suffixes
@@ -172,7 +199,7 @@ export class LackingFiles {
   #moveIn(directory: string, file: string, path: string): string[] {
     makeDirectories(dirname(path), statusOf(dirname(join(this.#earlier, file)))!.mode & 0o777)
     // SQLite would apply the journals of the replaced file to the earlier one.
-    for (const suffix of listJournals(path)) removeFile(path + suffix)
+    if (isDatabase(join(this.#earlier, file))) for (const suffix of listJournals(path)) removeFile(path + suffix)
     return this.#stageOne(directory, file).map((suffix) => {
       move(join(directory, STAGED, file + suffix), path + suffix)
       return path + suffix

@@ -4,14 +4,13 @@ import { DatabaseSync } from 'node:sqlite'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import type { Gap } from '../../rehearsal/report.ts'
-import { findSuccessor } from '../../rehearsal/state/compared-tables.ts'
-import { type CountedTable, findUnread, type Inventory, objectFiles } from '../../rehearsal/state/inventory.ts'
+import { type CountedTable, findUnread, type Inventory, isFile, objectFiles } from '../../rehearsal/state/inventory.ts'
 import { isBookkeeping } from '../../rehearsal/state/loss-table.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
 import type { Pair } from './blanked-values.ts'
 import type { Lacks } from './lacks.ts'
 import { listForeignKeys, returnRows } from './returning-rows.ts'
-import { countRows, TablePair } from './table-pair.ts'
+import { countRows, namesOfTable, TablePair } from './table-pair.ts'
 
 /** The tables of one earlier database whose successors are in one present database. */
 interface Due {
@@ -40,7 +39,7 @@ export class LackingRows {
   survey(present: Inventory): Gap[] {
     const gaps: Gap[] = []
     for (const [file, tables] of this.#earlier.databases) {
-      for (const { name, columns } of tables) this.#lacks.know([name], columns)
+      for (const table of tables) this.#lacks.know(namesOfTable(table), table.columns)
       const pairs = tables.map((table, at) => this.#pair(table, present, at))
       const locate = (name: string): string => present.locate(join(objectFiles(present.directory), name))
       for (const [successor, some] of Map.groupBy(
@@ -56,7 +55,8 @@ export class LackingRows {
         const unread = findUnread(present, table.name)
         if (unread !== undefined) gaps.push(unread)
         // A database that is gone returns as a file.
-        else if (present.databases.has(file)) this.#noteDropped(database, table, undefined)
+        else if (present.databases.has(this.#lacks.findRenamed(file) ?? file))
+          this.#noteDropped(database, table, undefined)
       }
       for (const { name } of tables) {
         const lacks = this.#lacks.all.filter(({ unit, subject }) => unit === 'row' && subject === name)
@@ -85,7 +85,8 @@ export class LackingRows {
   #pair(table: CountedTable, present: Inventory, number: number): TablePair | undefined {
     const name = this.#lacks.findRenamed(table.name) ?? table.name
     const file = this.#lacks.findRenamed(table.file) ?? table.file
-    const back = findSuccessor(this.#earlier, present, { ...table, name, file })
+    // A table of the same name in another database may be another tenant's.
+    const back = present.databases.get(file)?.find((one) => isSameName(one.name, name))
     if (back === undefined) return undefined
     // The unchanged pages say nothing about a table that the operator has matched in another way.
     const ranges = this.#lacks.selection.renamed?.length ? undefined : table.ranges
@@ -96,7 +97,7 @@ export class LackingRows {
     const pairs: TablePair[] = []
     for (const pair of all) {
       const { name, columns } = pair.table
-      const isSelected = columns.some((one) => this.#lacks.selects([name], one))
+      const isSelected = columns.some((one) => this.#lacks.selects(namesOfTable(pair.table), one))
       if (!isSelected || pair.ranges?.length === 0 || this.#isLeftOut(name)) continue
       const obstacle = this.#surveyPair(database, pair)
       if (obstacle !== undefined) this.#lacks.of(pair.itemOf()).obstacle = obstacle
@@ -131,8 +132,9 @@ export class LackingRows {
     return isBookkeeping({ unit: 'row', subject }) && !this.#lacks.selection.only.includes(subject)
   }
 
-  #noteDropped(database: DatabaseSync, { name }: CountedTable, column: string | undefined): void {
-    if (!this.#lacks.selects([name], column) || this.#isLeftOut(name)) return
+  #noteDropped(database: DatabaseSync, table: CountedTable, column: string | undefined): void {
+    const { name } = table
+    if (!this.#lacks.selects(namesOfTable(table), column) || this.#isLeftOut(name)) return
     const count = countRows(database, name, column === undefined ? '1' : `NOT ${isBlank(quoted(column))}`)
     if (count === 0) return
     const lack = this.#lacks.of({ unit: 'row', subject: name, field: column })
@@ -151,8 +153,9 @@ export class LackingRows {
   #open(earlier: string, present: string, location: string): DatabaseSync {
     const database = this.#openEarlier(earlier)
     database.prepare('ATTACH ? AS back').run(location)
-    if (this.#since !== undefined)
-      database.prepare('ATTACH ? AS since').run(this.#earlier.locate(join(objectFiles(this.#since), present)))
+    if (this.#since === undefined) return database
+    const since = join(objectFiles(this.#since), present)
+    database.prepare('ATTACH ? AS since').run(isFile(since) ? this.#earlier.locate(since) : ':memory:')
     return database
   }
 }

@@ -4,6 +4,8 @@ import { itemOf, type Lack } from '../../../peer/status/applications/recovery-re
 import { MAX_EXAMPLES, toPattern } from '../../rehearsal/findings.ts'
 
 export type Kind = 'missing' | 'blanked' | 'differing'
+/** Why a selected difference is not put back: it is a later write, or its id may belong to a later item. */
+export type Stays = 'edited' | 'doubtful' | undefined
 export type Item = Pick<Lack, 'unit' | 'subject' | 'field'>
 
 /** With more items than this, the names are probably ids. The further ones are counted under one name. */
@@ -21,12 +23,17 @@ interface Pattern {
   item: string
   whole: RegExp
   field: RegExp
+  /** It matches the part before the first space. */
+  subject: RegExp
 }
 
 function matches(pattern: Pattern, name: string, field?: string): boolean {
   if (pattern.whole.test(name)) return true
   return field !== undefined && pattern.item.includes(' ') && pattern.field.test(`${name} ${field}`)
 }
+
+const isOfField = ({ item, subject }: Pattern, name: string): boolean =>
+  item.startsWith(`${name} `) || subject.test(name)
 
 export class Lacks {
   readonly selection: Omit<Selection, 'state'>
@@ -40,7 +47,8 @@ export class Lacks {
     this.#patterns = selection.only.map((item) => ({
       item,
       whole: toPattern(item, false),
-      field: toPattern(item, true)
+      field: toPattern(item, true),
+      subject: toPattern(item.split(' ')[0]!, false)
     }))
     this.unmatched = new Set(this.#patterns)
   }
@@ -54,11 +62,21 @@ export class Lacks {
     return this.#patterns.length === 0 || this.#patterns.some((one) => names.some((name) => matches(one, name, field)))
   }
 
+  /** Whether a subject or any field of it may be selected. */
+  touches(names: readonly string[]): boolean {
+    return this.selects(names) || this.#patterns.some((one) => names.some((name) => isOfField(one, name)))
+  }
+
+  /** Whether a field tells if an item is still the same one. It does not if the operator has said that its values are wrong. */
+  isEvidence(names: readonly string[], field: string): boolean {
+    const { overwrite, ids } = this.selection
+    return overwrite !== true || ids !== undefined || this.selects(names) || !this.selects(names, field)
+  }
+
   /** Notes that the earlier state has a subject. @param fields its fields, unless it may have any */
   know(names: readonly string[], fields?: readonly string[]): void {
     const isMeant = (pattern: Pattern, name: string): boolean =>
-      fields?.some((field) => matches(pattern, name, field)) ??
-      (matches(pattern, name) || pattern.item.startsWith(`${name} `))
+      fields?.some((field) => matches(pattern, name, field)) ?? (matches(pattern, name) || isOfField(pattern, name))
     for (const pattern of this.unmatched)
       if (names.some((name) => isMeant(pattern, name))) this.unmatched.delete(pattern)
   }
@@ -86,14 +104,14 @@ export class Lacks {
     }))
   }
 
-  /** Counts one difference, and returns whether it is to be put back. @param isEdited whether it is a later write */
-  note(item: Item, kind: Kind, isEdited: boolean, example: () => string): boolean {
+  /** Counts one difference, and returns whether it is to be put back. */
+  note(item: Item, kind: Kind, stays: Stays, example: () => string): boolean {
     const lack = this.of(item)
     lack[kind] += 1
     if (lack.examples.length < MAX_EXAMPLES) lack.examples.push(example())
     if (!this.takes(kind)) return false
-    if (isEdited) lack.edited += 1
-    return !isEdited
+    if (stays !== undefined) lack[stays] += 1
+    return stays === undefined
   }
 
   forbid(item: Item, reason: string): void {

@@ -3,7 +3,7 @@
  * state of `unchangedSince` is the schema `since`. No value passes through JavaScript, which would alter some of them.
  *
  * SQLite gives the ids of the last rows to new ones once those rows are gone. A row with a known id may therefore be another row.
- * That cannot be so up to the last row that still has its values, but every row after it is *doubtful* until the operator says.
+ * That cannot be so up to the last row that still has its values, but an altered row after it is *doubtful* until the operator says.
  */
 import type { DatabaseSync } from 'node:sqlite'
 import type { RowidRange } from '../../../base/sqlite/changed-rows.ts'
@@ -12,7 +12,7 @@ import { MAX_EXAMPLES } from '../../rehearsal/findings.ts'
 import { type CountedTable, queryCounts, ROWID, rowsOf } from '../../rehearsal/state/inventory.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
 import type { Pair, Values } from './blanked-values.ts'
-import type { Item, Kind, Lacks } from './lacks.ts'
+import { type Item, type Kind, type Lacks, namesOf, type Stays } from './lacks.ts'
 
 /** A row's code is "m" if it is missing, and otherwise has a character for each field. A capital stands for a later write. */
 const KINDS: Readonly<Record<string, Kind>> = { m: 'missing', b: 'blanked', d: 'differing' }
@@ -23,10 +23,13 @@ const BELOW_ALL = '-9e99'
 /** What becomes of the rows that have one code. */
 export interface Verdict {
   /** The differences that are selected. `field` is undefined for a missing row. */
-  found: { field: string | undefined; kind: Kind; stays?: 'edited' | 'doubtful' | 'differing' | undefined }[]
+  found: { field: string | undefined; kind: Kind; stays?: Stays | 'differing' }[]
   /** The fields that are written, or `row`. */
   returns: string[] | 'row'
 }
+
+/** A table is also selected with its database, and with a directory above that. */
+export const namesOfTable = ({ name, file }: CountedTable): string[] => [name, ...namesOf(file)]
 
 export class TablePair {
   readonly table: CountedTable
@@ -61,12 +64,12 @@ export class TablePair {
   }
 
   get isWhole(): boolean {
-    return this.#lacks.selects([this.table.name])
+    return this.#lacks.selects(namesOfTable(this.table))
   }
 
   /** The selected columns that still exist, other than those of the key. */
   get fields(): string[] {
-    return this.#values.filter((one) => this.#lacks.selects([this.table.name], one))
+    return this.#values.filter((one) => this.#lacks.selects(namesOfTable(this.table), one))
   }
 
   get #values(): string[] {
@@ -119,61 +122,81 @@ export class TablePair {
     return `${this.changed} c CROSS JOIN main.${quoted(this.table.name)} x ON ${on}`
   }
 
-  /** Returns the condition that the id of the earlier row `x`, if the present has it, may belong to another row. */
+  /** Returns the condition that the row `y` may be another row, which has taken the id of `x`. */
   findDoubt(database: DatabaseSync): string {
-    const { ids, overwrite } = this.#lacks.selection
-    if (this.id === undefined || ids === 'same') return '0'
-    const id = this.was(this.id)
-    if (this.#lastKnownId === undefined) {
-      // The operator has said that the values which are overwritten are wrong, so they are no evidence.
-      const wrong = overwrite === true && ids === undefined ? this.fields : []
-      const query = `SELECT CAST(${id} AS TEXT) AS id FROM main.${quoted(this.table.name)} x CROSS JOIN ${this.present} y
-        ON ${this.matches()} WHERE NOT ${this.#isAltered(wrong)} ORDER BY ${id} DESC LIMIT 1`
-      this.#lastKnownId = (database.prepare(query).get()?.['id'] as string | undefined) ?? BELOW_ALL
-    }
-    // Selecting a column says that the rows are still there, so at least one of them is not a later row.
-    const isSaidToBeThere = this.#lastKnownId === BELOW_ALL && !this.isWhole && this.fields.length > 0
-    return isSaidToBeThere ? '0' : `${id} > ${this.#lastKnownId}`
+    if (this.id === undefined || this.#lacks.selection.ids === 'same') return '0'
+    const isAltered = `${this.#countEvidence('NOT')} > 0`
+    // Without a key, a row may get any other rowid.
+    if (this.id === ROWID) return isAltered
+    this.#lastKnownId ??= this.#findLastKnownId(database, this.was(this.id))
+    return `${this.was(this.id)} > ${this.#lastKnownId} AND ${isAltered}`
   }
 
-  /** Returns the condition that the rows `x` and `y` have different values, other than blank ones, outside of some columns. */
-  #isAltered(ignored: readonly string[] = []): string {
-    const differs = (was: string, now: string): string =>
-      `NOT (${isEqual(was, now)} OR ${isBlank(was)} OR ${isBlank(now)})`
-    const columns = this.#values.filter((one) => !ignored.includes(one))
-    return `(${['0', ...columns.map((one) => differs(this.was(one), this.now(one)))].join(' OR ')})`
+  #findLastKnownId(database: DatabaseSync, id: string): string {
+    const equal = this.#countEvidence('')
+    // AUTOINCREMENT reuses ids only after the table was created again, which a similar row refutes.
+    const tolerated = this.#neverReuses(database) ? equal : '0'
+    const query = `SELECT CAST(${id} AS TEXT) AS id FROM main.${quoted(this.table.name)} x CROSS JOIN ${this.present} y
+      ON ${this.matches()} WHERE ${equal} > 0 AND ${this.#countEvidence('NOT')} <= ${tolerated} ORDER BY ${id} DESC LIMIT 1`
+    return (database.prepare(query).get()?.['id'] as string | undefined) ?? BELOW_ALL
+  }
+
+  #neverReuses(database: DatabaseSync): boolean {
+    const read = (schema: string, table: string): number | undefined => {
+      if (database.prepare(`PRAGMA ${schema}.table_list(sqlite_sequence)`).get() === undefined) return undefined
+      const query = `SELECT CAST(seq AS REAL) AS seq FROM ${schema}.sqlite_sequence WHERE name = ?`
+      return database.prepare(query).get(table)?.['seq'] as number | undefined
+    }
+    return (read('back', this.back.name) ?? -1) >= (read('main', this.table.name) ?? Infinity)
+  }
+
+  /** Returns the number of the values that the rows `x` and `y` both have, and that are equal, or are not. */
+  #countEvidence(not: 'NOT' | ''): string {
+    const test = (was: string, now: string): string =>
+      `(${not} ${isEqual(was, now)} AND NOT (${isBlank(was)} OR ${isBlank(now)}))`
+    const columns = this.#values.filter((one) => this.#lacks.isEvidence(namesOfTable(this.table), one))
+    return `(${['0', ...columns.map((one) => test(this.was(one), this.now(one)))].join(' + ')})`
   }
 
   /** Fills the table `changed`. */
   findChanged(database: DatabaseSync): void {
     const hasSince = this.#lacks.selection.unchangedSince !== undefined
-    const isGone = (alias: string): string => `${this.now(this.key[0]!, alias)} IS NULL`
+    const between = hasSince ? this.#listColumnsSince(database) : []
+    const isJoined = this.key.every((one) => between.includes(one))
+    const isGone = `${this.now(this.key[0]!)} IS NULL`
+    const wasGone = isJoined ? `${this.now(this.key[0]!, 'z')} IS NULL` : '1'
     const codeOf = (field: string): string => {
       const was = this.was(field)
       const now = this.now(field)
       const code = `CASE WHEN ${isEqual(was, now)} THEN '.'
         WHEN ${isBlank(was)} THEN iif(${isBlank(now)} OR ${Number(!this.#lacks.takes('differing'))}, '.', 'd')
         WHEN ${isBlank(now)} THEN 'b' ELSE 'd' END`
-      return hasSince
-        ? `iif(${isGone('z')} OR NOT ${isEqual(now, this.now(field, 'z'))}, upper(${code}), ${code})`
-        : code
+      const isUnchanged = isJoined && between.includes(field) ? isEqual(now, this.now(field, 'z')) : isBlank(now)
+      return hasSince ? `iif(${wasGone} OR NOT ${isUnchanged}, upper(${code}), ${code})` : code
     }
-    const missing = hasSince ? `iif(${isGone('z')}, 'm', 'M')` : "'m'"
+    const missing = hasSince ? `iif(${wasGone}, 'm', 'M')` : "'m'"
     const keys = this.key.map((column, at) => `${this.was(column)} AS k${at}`)
     const differs = this.fields.map((one) => `NOT ${isEqual(this.was(one), this.now(one))}`)
     database.exec(`CREATE TABLE ${this.changed} AS
       SELECT ${keys.join()}, ${this.#hasRowid ? this.was(ROWID) : 'NULL'} AS position,
-        iif(${isGone('y')}, ${missing}, concat(${['NULL', ...this.fields.map(codeOf)].join()})) AS code,
-        NOT ${isGone('y')} AND ${this.findDoubt(database)} AS isDoubtful
+        iif(${isGone}, ${missing}, concat(${['NULL', ...this.fields.map(codeOf)].join()})) AS code,
+        NOT ${isGone} AND ${this.findDoubt(database)} AS isDoubtful
       FROM ${rowsOf('main', { ...this.table, ranges: this.ranges })} LEFT JOIN ${this.present} y ON ${this.matches()}
-        ${hasSince ? `LEFT JOIN since.${quoted(this.back.name)} z ON ${this.matches('z')}` : ''}
-      WHERE iif(${isGone('y')}, ${Number(this.isWhole)}, ${['0', ...differs].join(' OR ')})`)
+        ${isJoined ? `LEFT JOIN since.${quoted(this.back.name)} z ON ${this.matches('z')}` : ''}
+      WHERE iif(${isGone}, ${Number(this.isWhole)}, ${['0', ...differs].join(' OR ')})`)
     if (this.id === ROWID) this.#dropMoved(database)
     else if (this.id !== undefined) this.#dropRenumbered(database, this.id)
     // If a missing row returned, the doubtful rows before it would no longer be the last ones.
-    if (this.#lacks.selection.ids === undefined)
+    if (this.#lacks.selection.ids === undefined && this.id !== ROWID)
       database.exec(`UPDATE ${this.changed} SET isDoubtful = 1
         WHERE code = 'm' AND k0 > (SELECT min(k0) FROM ${this.changed} WHERE isDoubtful)`)
+  }
+
+  /** Returns the earlier names of the columns that the state of `unchangedSince` has. The damage may be that it lacks some. */
+  #listColumnsSince(database: DatabaseSync): string[] {
+    const rows = database.prepare("SELECT name FROM pragma_table_xinfo(?, 'since')").all(this.back.name)
+    const names = rows.length === 0 ? [] : [ROWID, ...rows.map(({ name }) => String(name))]
+    return [...this.columns].flatMap(([column, name]) => (names.some((one) => isSameName(one, name)) ? column : []))
   }
 
   #contentsOf(side: 'was' | 'now'): string {
@@ -196,7 +219,7 @@ export class TablePair {
     const highest = `SELECT max(${quoted(id)}) FROM main.${quoted(this.table.name)}`
     const later = `SELECT ${this.#contentsOf('now')} FROM ${this.present} y WHERE ${this.now(id)} > (${highest})`
     database.exec(`DELETE FROM ${this.changed} WHERE rowid IN (SELECT c.rowid FROM ${this.withEarlier}
-      CROSS JOIN ${this.present} y ON ${this.matches()} WHERE ${this.#isAltered()} AND ${this.#contentsOf('was')} IN (${later}))`)
+      CROSS JOIN ${this.present} y ON ${this.matches()} WHERE ${this.#countEvidence('NOT')} > 0 AND ${this.#contentsOf('was')} IN (${later}))`)
   }
 
   judge(code: string, isDoubtful: boolean): Verdict {

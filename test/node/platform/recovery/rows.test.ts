@@ -50,13 +50,33 @@ describe('the recovery of rows', () => {
     using states = kept().sql('UPDATE notes SET text = upper(text); DELETE FROM notes WHERE id = 1').keep()
     states.sql("UPDATE notes SET text = 'edited' WHERE id = 2; DELETE FROM notes WHERE id = 3")
     assert.deepEqual(await states.recover(['notes text']), { 'notes text': { differing: 2 } })
-    assert.deepEqual(await states.recover(['notes'], { overwrite: true, unchangedSince: 'second' }), {
+    assert.deepEqual(await states.recover(['notes'], { overwrite: true, unchangedSince: 'second', ids: 'same' }), {
       notes: { missing: 2, returned: 1, edited: 1 },
       'notes text': { differing: 2, returned: 1, edited: 1 }
     })
     assert.deepEqual(texts(states), ['milk', 'edited', 'jam'])
     await states.recover(['notes text'], { overwrite: true })
     assert.deepEqual(texts(states), ['milk', 'eggs', 'jam'])
+  })
+
+  it('takes a column that the later state lacks for blank', async () => {
+    using states = kept().sql('ALTER TABLE notes DROP text').keep()
+    states.sql("ALTER TABLE notes ADD text DEFAULT ''; UPDATE notes SET text = 'edited' WHERE id = 2")
+    await states.recover(['notes text'], { overwrite: true, unchangedSince: 'second' })
+    assert.deepEqual(texts(states), ['milk', 'edited', 'tea', 'jam'])
+  })
+
+  it('selects the tables of a database with its file', async () => {
+    using states = kept().sql('DELETE FROM notes WHERE id = 2')
+    assert.deepEqual(await states.recover(['app.db']), { notes: { missing: 1, returned: 1 } })
+  })
+
+  it('L57: puts no row into another database that has a table of the same name', async () => {
+    using states = kept()
+      .write({ 'app.db': null })
+      .sql('CREATE TABLE notes (id INTEGER PRIMARY KEY, title, text)', 'new.db')
+    await states.recover(['notes'])
+    assert.deepEqual(states.rows('SELECT * FROM notes', 'new.db'), [])
   })
 
   it('empties a column again only if it is overwritten', async () => {
@@ -111,7 +131,7 @@ describe('the recovery of rows', () => {
       using states = kept(FAMILY).sql(`DELETE FROM posts WHERE id = 2; DELETE FROM comments WHERE id = 2;
         INSERT INTO posts (title) VALUES ('later')`)
       const joined = () => states.rows('SELECT title, text FROM posts LEFT JOIN comments ON post = posts.id ORDER BY 1')
-      assert.deepEqual(await states.recover(['comments']), { comments: { missing: 1, forbidden: 1 } })
+      assert.deepEqual(await states.recover(['comments']), { comments: { missing: 1, doubtful: 1 } })
       await states.recover(['posts', 'comments'], { ids: 'reused' })
       assert.deepEqual(joined(), [
         ['first', 'of first'],
@@ -125,6 +145,39 @@ describe('the recovery of rows', () => {
         CREATE TRIGGER no BEFORE INSERT ON notes WHEN new.id = 2 BEGIN SELECT RAISE(ROLLBACK, 'never'); END`)
       assert.deepEqual(await states.recover(['notes']), { notes: { missing: 3, returned: 2, forbidden: 1 } })
       assert.deepEqual(texts(states), ['milk', 'tea', 'jam'])
+    })
+
+    it('L57: lets no trigger change another table', async () => {
+      using states = kept(`${NOTES} CREATE TABLE total (n); INSERT INTO total VALUES (4); CREATE TABLE outbox (id)`)
+      states.sql(`DELETE FROM notes WHERE id = 2; CREATE TRIGGER added AFTER INSERT ON notes BEGIN
+        UPDATE total SET n = n + 1; INSERT INTO outbox VALUES (new.id); DELETE FROM notes WHERE id > new.id; END`)
+      await states.recover(['notes'])
+      assert.deepEqual(texts(states), ['milk', 'eggs', 'tea', 'jam'])
+      assert.deepEqual(states.rows('SELECT n, (SELECT count(*) FROM outbox) FROM total'), [[4, 0]])
+    })
+
+    it('leaves nothing of a row that a trigger refuses after it was written', async () => {
+      using states = kept().sql(`DELETE FROM notes WHERE id < 3;
+        CREATE TRIGGER no AFTER INSERT ON notes WHEN new.id = 2 BEGIN SELECT RAISE(FAIL, 'never'); END`)
+      await states.recover(['notes'])
+      assert.deepEqual(texts(states), ['milk', 'tea', 'jam'])
+    })
+
+    it('leaves out a long chain of rows whose first has no parent', async () => {
+      using states = kept(`CREATE TABLE chain (id TEXT PRIMARY KEY, previous REFERENCES chain); WITH RECURSIVE
+        n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000) INSERT INTO chain SELECT 'k' || i, 'k' || (i - 1) FROM n`)
+      assert.deepEqual(await states.sql('DELETE FROM chain').recover(['chain']), {
+        chain: { missing: 5000, forbidden: 5000 }
+      })
+    })
+
+    it('returns a row of a search table once if a trigger returns it too', async () => {
+      using states =
+        kept(`CREATE VIRTUAL TABLE search USING fts5(text); ${NOTES.replace('PRAGMA journal_mode = WAL;', '')}
+        INSERT INTO search (rowid, text) SELECT id, text FROM notes;
+        CREATE TRIGGER added AFTER INSERT ON notes BEGIN INSERT INTO search (rowid, text) VALUES (new.id, new.text); END`)
+      await states.sql('DELETE FROM notes WHERE id = 2; DELETE FROM search WHERE rowid = 2').recover(['*'])
+      assert.deepEqual(states.rows("SELECT text FROM notes WHERE id IN (SELECT rowid FROM search('eggs'))"), [['eggs']])
     })
 
     it('lets triggers keep a search index up to date', async () => {
@@ -162,10 +215,29 @@ describe('the recovery of rows', () => {
       assert.deepEqual(texts(states), ['milk', 'eggs', 'tea'])
     })
 
-    it('fills a column although the faulty code has changed another one in every row', async () => {
-      using states = kept().sql("UPDATE notes SET text = NULL, title = 'touched'")
-      await states.recover(['notes text'])
-      assert.deepEqual(texts(states), ['milk', 'eggs', 'tea', 'jam'])
+    it('L57: fills no column of a table that was emptied and has filled up again', async () => {
+      using states = kept().sql("DELETE FROM notes; INSERT INTO notes (title) VALUES ('later'), ('last')")
+      assert.deepEqual(await states.recover(['notes text']), { 'notes text': { blanked: 2, doubtful: 2 } })
+    })
+
+    it('L57: takes neither a blank row nor --overwrite for proof that the ids are the same', async () => {
+      using states = reused().sql('INSERT INTO notes (title) VALUES (NULL)')
+      await states.recover(['notes'], { overwrite: true })
+      assert.deepEqual(states.rows('SELECT title, text FROM notes WHERE id = 3'), [['later', null]])
+    })
+
+    it('doubts no similar row of a table with AUTOINCREMENT', async () => {
+      using states = kept(`CREATE TABLE notes (id INTEGER PRIMARY KEY AUTOINCREMENT, title, text, changed);
+        INSERT INTO notes VALUES (1, 'a', 'milk', 1), (2, 'b', 'eggs', 1)`)
+      await states.sql('UPDATE notes SET text = NULL, changed = 2').recover(['notes text'])
+      assert.deepEqual(texts(states), ['milk', 'eggs'])
+    })
+
+    it('L57: fills no row of a table without a key that has taken the rowid of another', async () => {
+      using states = kept("CREATE TABLE t (name, phone); INSERT INTO t VALUES ('ann', 1), ('bob', NULL), ('cy', 3)")
+      states.sql("DELETE FROM t; INSERT INTO t VALUES ('bob', NULL), ('dan', NULL), ('cy', 3)")
+      await states.recover(['t phone'])
+      assert.deepEqual(states.rows('SELECT phone FROM t').flat(), [null, null, 3])
     })
 
     it('returns no row of a table without a key that has only got another rowid', async () => {

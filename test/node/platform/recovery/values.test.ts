@@ -9,7 +9,7 @@ describe('the recovery of entries', () => {
     new States()
       .put({
         'note/1': { text: 'milk', tags: ['a'] },
-        'note/2': { text: 'eggs', tags: [] },
+        'note/2': { text: 'eggs', tags: ['c'] },
         'user/ann': 1,
         motto: 'go'
       })
@@ -18,13 +18,13 @@ describe('the recovery of entries', () => {
   it('L57: fills a field, and keeps the later edits of the same entry', async () => {
     using states = kept().put({
       'note/1': { text: '', tags: ['b'], by: 'ann' },
-      'note/2': { tags: [] },
+      'note/2': { tags: ['c'] },
       'user/ann': undefined
     })
     assert.deepEqual(await states.recover(['note/ text']), { 'note/ text': { blanked: 2, returned: 2 } })
     assert.deepEqual(states.entries(), {
       'note/1': { text: 'milk', tags: ['b'], by: 'ann' },
-      'note/2': { text: 'eggs', tags: [] },
+      'note/2': { text: 'eggs', tags: ['c'] },
       motto: 'go'
     })
   })
@@ -49,6 +49,17 @@ describe('the recovery of entries', () => {
       'user/': { missing: 1, edited: 1 }
     })
     assert.deepEqual(states.entries(), { 'note/1': { text: 'milk' }, 'note/2': { text: 'edited' }, motto: 'go' })
+  })
+
+  it('L57: fills no later entry that has taken the number of a lost one', async () => {
+    using states = new States()
+      .put({ 'n/9': { title: 'a', text: 'milk' }, 'n/10': { title: 'b', text: 'secret' } })
+      .keep()
+    states.put({ 'n/9': { title: 'a' }, 'n/10': { title: 'later' } })
+    assert.deepEqual(await states.recover(['n/ text']), { 'n/ text': { blanked: 2, returned: 1, doubtful: 1 } })
+    assert.deepEqual(states.entries()['n/10'], { title: 'later' })
+    await states.recover(['n/ text'], { ids: 'same' })
+    assert.deepEqual(states.entries()['n/10'], { title: 'later', text: 'secret' })
   })
 
   it('follows a prefix that the operator says was renamed', async () => {
@@ -105,6 +116,29 @@ describe('the recovery of files', () => {
       states.read('db.json').replaceAll(/\n\t*| /g, ''),
       '{"posts":[{"id":2,"text":"y"},{"id":3,"n":1.0},{"id":1,"text":"x","n":9007199254740993}]}'
     )
+  })
+
+  it('L57: fills no later item of a JSON list that has taken the id of a lost one', async () => {
+    using states = new States(['db.json']).write({ 'db.json': '[{"id":1,"by":"ann","text":"secret"}]' }).keep()
+    await states.write({ 'db.json': '[{"id":1,"by":"bob"}]' }).recover(['db.json'])
+    assert.equal(states.read('db.json'), '[{"id":1,"by":"bob"}]')
+  })
+
+  it('takes a file for a journal only next to a database', async () => {
+    using states = new States(['d']).write({ 'd/a': 'A', 'd/b': 'B', 'd/b-journal': 'J' }).keep()
+    await states.write({ 'd/a': null, 'd/a-journal': 'later', 'd/b-journal': null }).recover(['d/'])
+    assert.deepEqual(
+      ['a', 'a-journal', 'b-journal'].map((one) => states.read(`d/${one}`)),
+      ['A', 'later', 'J']
+    )
+  })
+
+  it('returns no file of a process, and none into a store that has gone on', async () => {
+    using states = new States(['d']).write({ 'd/app.pid': '7', 'd/level/000005.ldb': 'old' }).keep()
+    await states.write({ 'd/app.pid': null, 'd/level/000005.ldb': null, 'd/level/000009.ldb': 'new' }).recover(['d/'])
+    assert.deepEqual(readdirSync(states.path('d'), { recursive: true }), ['level', 'level/000009.ldb'])
+    await states.write({ 'd/level': null }).recover(['d/'])
+    assert.equal(states.read('d/level/000005.ldb'), 'old')
   })
 
   it('writes through no symlink that the service has left', async () => {
