@@ -141,8 +141,8 @@ describe('recover, for an application', function () {
     rmSync(holdFile())
     await untilServing()
     await untilCleaned()
+    await until('the turn is over', async () => (await fleet.status()).peers[0]!.turn === undefined, WAIT_MS)
     assert.deepEqual(await texts(), ['edited', null, 'tea'])
-    assert.equal((await fleet.status()).peers[0]!.turn, undefined)
   })
 
   it('L57: puts the selection back under load, fails no request, and keeps every write and the state from before', async () => {
@@ -169,10 +169,14 @@ describe('recover, for an application', function () {
     assert.equal(await run("fs.statSync('store/photo').size"), 3e6)
     await untilCleaned()
     const { states } = await recover([])
-    assert.deepEqual(
-      states.map(({ version }: any) => version),
-      [3, 2, 1]
-    )
+    // Without a sandbox, clients may have seen the two attempts that did not commit.
+    assert.deepEqual(states.map(({ version, kind }: any) => `${version} ${kind}`).sort(), [
+      '1 replaced',
+      '2 replaced',
+      '3 replaced',
+      '3 seen',
+      '3 seen'
+    ])
     assert.equal((await recover(['--from', '1', '--only', 'notes', '--yes'])).outcome, 'nothing to do')
   })
 
