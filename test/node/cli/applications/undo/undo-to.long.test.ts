@@ -57,7 +57,7 @@ describe('undo --to', function () {
     for (const host of [fleet.first, outdated]) await untilAnswers(host, '2:1,2,3,4,5')
     assert.partialDeepStrictEqual(await run(['undo', '--to', '2']), { version: 6, unchanged: true })
     assert.equal((await run(['undo'], [2])).error.kind, 'NoRollback')
-    assert.equal((await run(['undo', '--restore-data', '--yes'], [1])).error.name, 'NoKeptData')
+    assert.equal((await run(['undo', '--restore-data'], [1])).error.name, 'NotConfirmed')
     late = await fleet.startHost('late')
     await untilAnswers(late, '2:1,2')
     await untilAnswers(await fleet.startHost('new'), '2:2')

@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { until } from '../../../../harness/fleet.ts'
 import { type Host, ReleaseFleet, SERVICE, serverText } from '../../../../harness/release-fleet.ts'
+import { inProcess } from '../../in-process.ts'
 
 const MISSED = 20
 const BOUND_MS = 300_000
@@ -109,6 +110,8 @@ describe('old code that is gone', function () {
       await release()
       await release()
       const missed = Array.from({ length: MISSED }, (_, at) => at + 2)
+      // A host keeps the code of its earlier states.
+      assert.equal((await inProcess(fleet.directory, ['discard', SERVICE, '--data', 'first'], 'upstart')).code, 0)
       await untilDeleted(fleet.first, missed)
       await restartLate()
       await fleet.untilServes(late, version)
