@@ -6,6 +6,7 @@ import { memoize } from '../../../src/caches.ts'
 import { shortPeer } from '../../../src/format.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../../src/http-method.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
+import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import {
   entryOf,
   isServedElsewhere,
@@ -273,6 +274,8 @@ function createStateRetention(
     keepMsOf: ({ object, version }) => (isOfServer(object, version) ? Math.min(DAY_MS, keepStatesMs) : keepStatesMs),
     log: (message, fields) => logs.objects.info(fields, message),
     removeSpareCode: () => bundles.awaitRoom(() => loop.makeRoom(undefined, false)),
+    isSwitching: () =>
+      core.objects.values().some(({ state }) => state.phase.name === 'warming' || BEGUN.has(state.phase.name)),
     isOrdered: (state) => platform().applications.isOrdered(state),
     listRestorable: (object) => platform().applications.listRestorable(object),
     weighLack: (earlier, successor) => platform().weighLack(earlier, successor),

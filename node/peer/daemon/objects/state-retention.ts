@@ -41,6 +41,8 @@ export interface StateRetentionInit extends StateLedgerInit {
   listRestorable(object: string): number[]
   /** Counts what a state lacks of an earlier one, given their paths. Rejects if they cannot be compared. */
   weighLack(earlier: string, successor: string): Promise<number>
+  /** Whether an object is in the middle of a switch, which sharing would slow down. @default false */
+  isSwitching?(): boolean
   /** Deletes one bundle that is kept only for a rollback. Resolves with false if there is none. */
   removeSpareCode(): Promise<boolean>
   log(message: string, fields: Record<string, string | number>): void
@@ -129,7 +131,10 @@ export class StateRetention {
   /** Lets the states share their files, and deletes those that have expired, exceed the limit or take needed space. It never rejects. */
   async sweep(): Promise<void> {
     await this.#inTurn(async () => {
-      await this.#tidy()
+      const mayWait = this.#freeBytes() >= RESERVE_BYTES
+      const mustYield = (): boolean => mayWait && this.#init.isSwitching?.() === true
+      await this.#tidy(mustYield)
+      if (mustYield()) return
       for (const object of this.#objects) await this.#enforceLimit(object)
       await this.#measureEvictable()
       const sizes = this.#listEvictable().map(({ path }) => this.#knownOf(path).bytes ?? 0)
@@ -177,7 +182,7 @@ export class StateRetention {
   }
 
   /** Frees the space that can be had without deleting a state early. */
-  async #tidy(): Promise<void> {
+  async #tidy(mustYield = (): boolean => false): Promise<void> {
     for (const [path, state] of this.#unmoved) if (await this.#move(state)) this.#unmoved.delete(path)
     this.#refresh()
     await removeDiscarded(this.#init.data, () => this.#isClosed)
@@ -185,17 +190,17 @@ export class StateRetention {
     this.#refresh()
     for (const state of this.#states.filter(({ kind }) => kind === 'replaced'))
       if (this.#ledger.keptMs(state) >= this.#init.keepMsOf(state)) await this.#delete(state, 'expired')
-    for (const state of this.#states) await this.#share(state)
+    for (const state of this.#states) await this.#share(state, mustYield)
     const latest = this.#objects.flatMap((object) => this.#listLatest(object))
     this.#older = new Set(this.#states.map(({ path }) => path).filter((path) => !latest.includes(path)))
   }
 
   /** A state that clients may have seen is left out, because it may still be copied into its place. */
-  async #share(state: EarlierState): Promise<void> {
+  async #share(state: EarlierState, mustYield: () => boolean): Promise<void> {
     const known = this.#knownOf(state.path)
     const related = this.#states.filter(({ object, kind }) => object === state.object && kind !== 'seen')
     if (known.isShared === true || !related.includes(state) || related.length === 1) return
-    const mustStop = (): boolean => this.#isClosed || related.some((one) => this.#isHeld(one))
+    const mustStop = (): boolean => this.#isClosed || mustYield() || related.some((one) => this.#isHeld(one))
     const others = related.filter((one) => one !== state).map(({ path }) => path)
     const { shareFiles } = await import('../../../base/files/shared-files.ts')
     const spare = join(dirname(state.path), `${DISCARDED}link`)

@@ -42,6 +42,7 @@ describe('L25 earlier states', () => {
   let deletions: readonly ReportedDeletion[] = []
   let restorable: number[] = []
   let isOrdered = false
+  let isSwitching = false
   /** The sizes of the bundles that are kept only for a rollback. */
   let spareCode: number[] = []
   let weighed: string[] = []
@@ -66,6 +67,7 @@ describe('L25 earlier states', () => {
       keepMsOf: () => keepMs,
       freeBytes: () => free,
       isOrdered: () => isOrdered,
+      isSwitching: () => isSwitching,
       listRestorable: () => restorable,
       weighLack,
       removeSpareCode: async () => {
@@ -106,6 +108,7 @@ describe('L25 earlier states', () => {
     spareCode = []
     weighed = []
     isOrdered = false
+    isSwitching = false
     open()
   })
   afterEach(async () => {
@@ -313,17 +316,19 @@ describe('L25 earlier states', () => {
     assert.deepEqual(listVersions(), [4])
   })
 
-  it('share their unchanged files, whose space an eviction therefore does not free', async () => {
+  it('share their unchanged files once no switch runs, so an eviction does not free that space', async () => {
+    const countLinks = (): number[] => published.map(({ path }) => statSync(join(path, 'upload')).nlink)
+    isSwitching = true
     for (const version of [1, 2, 3]) {
       const directory = await createMarked(version)
       writeFileSync(join(directory, 'upload'), UPLOAD)
       utimesSync(join(directory, 'upload'), 1, 1)
       await clean()
     }
-    assert.deepEqual(
-      published.map(({ path }) => statSync(join(path, 'upload')).nlink),
-      [3, 3, 3]
-    )
+    assert.deepEqual(countLinks(), [1, 1, 1])
+    isSwitching = false
+    await states.sweep()
+    assert.deepEqual(countLinks(), [3, 3, 3])
     assert.equal(await states.makeRoom(free + UPLOAD.length), false)
     assert.deepEqual(listVersions(), [1, 2, 3])
   })
