@@ -87,7 +87,7 @@ const attachPlatform: AttachPlatform = (below, site, objects, calls) => {
     },
     activityOf: (object) => stateGuard.watchOf(object).activity,
     weighLack: async (...states) =>
-      (await import('./recovery/daemon/surveys.ts')).weighLack(host, options.data, ...states),
+      (await import('./recovery/daemon/lack-weight.ts')).weighLack(host, options.data, ...states),
     problems: () => [...servers.problems(), ...stateGuard.problems()],
     listFindings: () => rehearsals.details(),
     onComposed: (listeners) => {

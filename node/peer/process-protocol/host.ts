@@ -341,8 +341,6 @@ export interface TransformProcess {
   copySnapshot?(isLast: boolean): Promise<string[]>
   /** The incremental copy. Hosts without processes do not provide it. */
   readonly following?: FollowingCopy
-  /** Whether there is a transform function that is not known to be derived from a form. Hosts without processes omit this. */
-  readonly isHandWritten?: boolean
   /** Whether the transform function, if there is one, only applies forms. Hosts without processes omit this method. */
   isDerived?(): Promise<boolean>
   pids?(): Promise<number[]>

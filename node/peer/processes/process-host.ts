@@ -345,9 +345,6 @@ export class ProcessHost implements ServerHost {
     }
     return {
       following,
-      get isHandWritten() {
-        return hasOwnProcesses
-      },
       get outcome() {
         return outcome
       },

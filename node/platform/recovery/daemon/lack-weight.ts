@@ -1,22 +1,10 @@
-/** Finds what a state lacks of an earlier one, for the parts of the daemon that put nothing back. */
+/** Weighs what a state lacks of an earlier one, which decides the order of evictions (SPEC L25). */
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { removeTree } from '../../../base/files/removed-trees.ts'
-import type { EarlierState } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { Host } from '../../../peer/process-protocol/host.ts'
-import type { Survey } from '../../../peer/status/applications/recovery-report.ts'
 import { neededBytes } from '../../rehearsal/daemon/needed-space.ts'
-import { StateReader, type SurveyingPeer, SurveySession, workIn } from './survey-session.ts'
-
-/** Compares an earlier state with the present one, while the object serves. */
-export async function surveyState(
-  peer: SurveyingPeer,
-  { object, name }: EarlierState,
-  { signal, scratchTables }: { signal: AbortSignal; scratchTables?: readonly string[] | undefined }
-): Promise<Survey> {
-  await using session = new SurveySession(peer, object, signal)
-  return await session.survey({ state: name, only: [] }, scratchTables)
-}
+import { StateReader, workIn } from './survey-session.ts'
 
 /**
  * Counts the rows, values, entries and files that a state lacks of an earlier one. No process may write to either.
