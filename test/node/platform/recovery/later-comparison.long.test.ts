@@ -1,10 +1,11 @@
-/** SPEC L58 on two real peers, of which `a` goes first. Each test depends on those before it. */
+/** SPEC L58 on two real peers, of which `a` goes first, and `b` runs the previous release. Each test depends on those before it. */
 import assert from 'node:assert/strict'
 import { globSync } from 'node:fs'
 import { formatCommand } from '../../../../src/remedy.ts'
 import type { Daemon } from '../../../harness/daemons.ts'
 import { until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
+import { previousDaemon } from '../../../harness/frozen-release.ts'
 import { Repository } from '../../../harness/repository.ts'
 import { ask, BOUND_MS, Site } from '../rehearsal/daemon/site.ts'
 
@@ -13,7 +14,7 @@ command: node server.js
 data: [notes.db]
 scratchTables: [pages]
 hosts: each
-schedule: { when: ${when}, constraints: [] }
+schedule: { when: ${when}, constraints: [{ guard: { worseThanBaseline: true } }] }
 `
 const FIRST_ON_A = settings('{ any: [{ where: { role: a } }, manual] }')
 const SOAKING = settings('{ canary: { where: { role: a }, soak: 1s } }')
@@ -52,7 +53,7 @@ describe('L58: the comparison after the commit', function () {
     Object.assign(process.env, { UPSTART_SETTLE: '100ms', XDG_CACHE_HOME: site.at('cache') })
     ports.push(await freePort(), await freePort())
     canary = await site.start('a', ['--label', 'role=a', '--proxy', `Notes=127.0.0.1:${ports[0]}`])
-    await site.start('b', ['--proxy', `Notes=127.0.0.1:${ports[1]}`])
+    await site.start('b', ['--proxy', `Notes=127.0.0.1:${ports[1]}`], previousDaemon())
     await site.until('both report', ({ peers }) => peers.length === 2)
     await site.upstart('roster --group g')
     app = new Repository(site.at('notes'))
@@ -83,7 +84,7 @@ describe('L58: the comparison after the commit', function () {
   it('takes no snapshot at the end of the soak if nothing was written', async () => {
     app.commit('Second edition', { edition: '2', 'upstart-service.yaml': SOAKING })
     await site.upstart('deploy notes')
-    assert.ok(countLogged('needs no further comparison') > 0)
+    await until('the soak ends', () => countLogged('needs no further comparison') > 0, BOUND_MS)
     assert.equal(countLogged('has been compared again'), 0)
   })
 
