@@ -78,7 +78,7 @@ function row(line: string, unknown: string, cells: string, more: Pick<Order, 'li
 const WITHOUT_ROW = {
   'only writes a file, which "inject" sends': ['pack', 'sign', 'root new'],
   'runs commands that have a row, and waits for their effect': ['deploy', 'host add', 'host remove'],
-  'waits for the effect, and ends with the cause': ['restart', 'renew', 'findings', 'remove', 'secrets'],
+  'waits for the effect, and ends with the cause': ['restart', 'renew', 'findings', 'recover', 'remove', 'secrets'],
   'needs a run, and is tested in migrate-once.long.test.ts': ['migrate-again', 'stop-migration'],
   'has a test of its own below': ['accept', 'finish']
 }
