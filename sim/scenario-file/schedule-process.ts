@@ -2,12 +2,10 @@
  * Runs the module of a custom condition, in the confined process that `confined-schedule.ts` starts. It exchanges lines of JSON
  * with the simulator, and imports no other file, because it may read none.
  */
-
 import { readSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { createContext, runInContext, Script } from 'node:vm'
-import { errorMessage } from '../../src/error-codes.ts'
 
 /** The simulator notes which of these a function uses, so the process asks for them only then. */
 export type Variable = 'now' | 'callsPerSecond' | 'random'
@@ -117,7 +115,7 @@ function serve(channel: LineChannel): void {
     try {
       channel.send({ value: call.runInContext(limited, { timeout: TIME_LIMIT_MS }) })
     } catch (error) {
-      channel.send({ failure: errorMessage(error) })
+      channel.send({ failure: (error as Error | undefined)?.message ?? String(error) })
     }
 }
 
