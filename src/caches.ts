@@ -25,12 +25,10 @@ export function memoize<K extends object, V extends object>(compute: (key: K) =>
 
 /** Returns the promise for `key`, and calls `start` if there is none. A rejected promise is forgotten, so the next call retries. */
 export function cached<K, V>(promises: Map<K, Promise<V>>, key: K, start: (key: K) => Promise<V>): Promise<V> {
-  const known = promises.get(key)
-  if (known !== undefined) return known
-  const started = start(key).catch((error: unknown) => {
-    promises.delete(key)
-    throw error
-  })
-  promises.set(key, started)
-  return started
+  return promises.getOrInsertComputed(key, () =>
+    start(key).catch((error: unknown) => {
+      promises.delete(key)
+      throw error
+    })
+  )
 }

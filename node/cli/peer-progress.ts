@@ -108,8 +108,7 @@ function layOut({ title, lines, note }: ProgressFrame, screen: Screen): string[]
 const starts = new WeakMap<Terminal, number>()
 
 function appendChanges(terminal: Terminal, lastingMs: number): PeerProgress {
-  const startedAt = starts.get(terminal) ?? performance.now()
-  starts.set(terminal, startedAt)
+  const startedAt = starts.getOrInsertComputed(terminal, () => performance.now())
   const printed = new Map<string, string>()
   let lastNote: string | undefined
   const changeOf = ({ label = '', text }: PeerLine): string => `${label}\n${text}`

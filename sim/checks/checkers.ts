@@ -418,8 +418,7 @@ export class Checkers implements MachineObserver {
     if (this.#findUnlimited(storedObject(machine, object)) !== undefined) return
     if (machine.group < 0 || this.servers?.neededPermit(machine, object) === false) return
     this.#restored.delete(machine.index)
-    const objects = this.#downObjects.get(machine.index) ?? new Set<string>()
-    this.#downObjects.set(machine.index, objects)
+    const objects = this.#downObjects.getOrInsertComputed(machine.index, () => new Set<string>())
     if (objects.has(object)) return
     objects.add(object)
     if (objects.size > 1) return

@@ -43,8 +43,7 @@ export class VersionHistory {
 
   /** Called when an object of a peer is about to stop for an upgrade to `version`. */
   onTried(node: number, version: number, isCanary: boolean): void {
-    const tried = this.#tried.get(version) ?? new Uint8Array(this.#highest.length)
-    this.#tried.set(version, tried)
+    const tried = this.#tried.getOrInsertComputed(version, () => new Uint8Array(this.#highest.length))
     if (tried[node] === 1) return
     tried[node] = 1
     this.#trials[version] ??= { peers: 0, canaries: 0 }

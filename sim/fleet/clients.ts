@@ -168,13 +168,11 @@ export class Clients {
     const { scenario, machines } = this.#fleet
     const to = this.#targetOf(id, group < 0 ? null : groupName(group), true)
     const key = to === 'any' ? index % MOST_ROAMING : 'peer' in to ? to.peer : to.group
-    const known = this.#clients.get(key)
-    if (known !== undefined) return known
-    const seeds = to === 'any' ? this.#listHostsFrom(index) : [index]
-    if (to !== 'any' && 'group' in to) seeds.push(...otherMembers(scenario, index))
-    const client = new ExternalClient(this.#network, machines, seeds, to)
-    this.#clients.set(key, client)
-    return client
+    return this.#clients.getOrInsertComputed(key, () => {
+      const seeds = to === 'any' ? this.#listHostsFrom(index) : [index]
+      if (to !== 'any' && 'group' in to) seeds.push(...otherMembers(scenario, index))
+      return new ExternalClient(this.#network, machines, seeds, to)
+    })
   }
 
   #listHostsFrom(first: number): number[] {
@@ -189,8 +187,10 @@ export class Clients {
     const queries = queriesOf(machine)
     const hosts = queries === undefined || version === 0 ? [] : findHosts(queries, this.#object)
     if (hosts.length === 0) return
-    const caller = this.#peers.get(machine.index) ?? new PeerCaller(this.#network, machine, queries!)
-    this.#peers.set(machine.index, caller)
+    const caller = this.#peers.getOrInsertComputed(
+      machine.index,
+      () => new PeerCaller(this.#network, machine, queries!)
+    )
     caller.connections.closeIdle()
     const { peer, group } = this.#random.pick(hosts)
     const declared = this.#fleet.world.entries[version - 1]?.manifest.classes[0]?.interface.calls[this.#object]

@@ -75,8 +75,7 @@ export class LostHosts {
     const { now } = this.#fleet.kernel
     if (this.#searches.atMs !== now) this.#searches = { atMs: now, results: new Map() }
     const { results } = this.#searches
-    if (!results.has(subject)) results.set(subject, isLost())
-    return results.get(subject)!
+    return results.getOrInsertComputed(subject, () => isLost())
   }
 
   /** Returns whether only lost hosts have heard of a version. */

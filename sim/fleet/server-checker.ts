@@ -380,8 +380,7 @@ export class ServerChecker implements ServerChecks {
 
   #memberOf({ index }: ObservedMachine, object: string): Member {
     const key = `${index} ${object}`
-    if (!this.#members.has(key)) this.#members.set(key, { readyIn: 0, runsIn: 0, wasStopped: false, ran: [] })
-    return this.#members.get(key)!
+    return this.#members.getOrInsertComputed(key, () => ({ readyIn: 0, runsIn: 0, wasStopped: false, ran: [] }))
   }
 
   #historyOf({ group, id }: ObservedMachine, object: string): History {

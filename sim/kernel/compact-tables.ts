@@ -72,12 +72,10 @@ export class SharedValues<Value> {
 
   /** @param key A string that determines the value completely. */
   share(key: string, make: () => Value): Value {
-    const known = this.#values.get(key)
-    if (known !== undefined) return known
-    if (this.#values.size === MAX_SHARED) this.#values.clear()
-    const made = make()
-    this.#values.set(key, made)
-    return made
+    return this.#values.getOrInsertComputed(key, () => {
+      if (this.#values.size === MAX_SHARED) this.#values.clear()
+      return make()
+    })
   }
 }
 
@@ -85,11 +83,8 @@ export class SharedValues<Value> {
 const LISTED = new WeakMap<object, Map<string, unknown>>()
 
 function listedUnder<Value>(image: ReadonlyMap<string, Value>, prefix: string): readonly (readonly [string, Value])[] {
-  const lists = (LISTED.get(image) ?? new Map()) as Map<string, readonly (readonly [string, Value])[]>
-  LISTED.set(image, lists)
-  const listed = lists.get(prefix) ?? [...image].filter(([key]) => key.startsWith(prefix))
-  lists.set(prefix, listed)
-  return listed
+  const lists = LISTED.getOrInsertComputed(image, () => new Map()) as Map<string, readonly (readonly [string, Value])[]>
+  return lists.getOrInsertComputed(prefix, () => [...image].filter(([key]) => key.startsWith(prefix)))
 }
 
 function hasKeyUnder(map: ReadonlyMap<string, unknown>, prefix: string): boolean {

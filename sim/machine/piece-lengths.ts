@@ -3,6 +3,7 @@
  * exponentially distributed rest. That matters on slow links, where short pieces make a receiver look fast.
  */
 import { hashFraction } from '../names.ts'
+import { sum } from '../numbers.ts'
 
 /** The longest piece, as a multiple of the minimum length. */
 const MAX_FACTOR = 4
@@ -17,5 +18,3 @@ export function drawPieceLengths(bundle: string, pieces: number, meanBytes: numb
   const lengths = factors.slice(1).map((factor) => Math.floor(factor * minBytes))
   return [totalBytes - sum(lengths), ...lengths]
 }
-
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)

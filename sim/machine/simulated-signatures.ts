@@ -148,12 +148,7 @@ class SimulatedTrust implements Trusted {
     if (before?.hash !== root.parent)
       throw new Refusal('StaleParent', `root ${root.version} does not follow the previous known root`)
     if (known !== undefined) throw new Refusal('Fork', `two roots ${root.version}: ${known.hash} and ${root.hash}`)
-    let next = this.#next.get(root)
-    if (next === undefined) {
-      next = new SimulatedTrust(this.#world, [...this.roots, root])
-      this.#next.set(root, next)
-    }
-    return next
+    return this.#next.getOrInsertComputed(root, () => new SimulatedTrust(this.#world, [...this.roots, root]))
   }
 
   openEntry(bytes: Uint8Array): Entry {

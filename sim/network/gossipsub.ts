@@ -170,11 +170,10 @@ export class SimulatedGossipsub {
 
   publish(node: number, topic: Topic, bytes: Uint8Array): void {
     this.#forgetOld()
-    let publication = this.#known.get(bytes)
-    if (publication === undefined) {
-      publication = new Publication(topic, bytes, this.#kernel.now, this.#peers)
-      this.#known.set(bytes, publication)
-    }
+    const publication = this.#known.getOrInsertComputed(
+      bytes,
+      () => new Publication(topic, bytes, this.#kernel.now, this.#peers)
+    )
     this.#publish(node, publication)
   }
 

@@ -103,11 +103,6 @@ export class OnlineSessions {
 
   #calendarOf(times: OnlineTimes, timezone: string): Calendar {
     const key = `${timezone} ${times.fromMinute} ${times.toMinute} ${times.days.join()}`
-    let found = this.#calendars.get(key)
-    if (found === undefined) {
-      found = new Calendar(times, timezone, this.#scenario.startsAtMs)
-      this.#calendars.set(key, found)
-    }
-    return found
+    return this.#calendars.getOrInsertComputed(key, () => new Calendar(times, timezone, this.#scenario.startsAtMs))
   }
 }

@@ -33,12 +33,7 @@ export function sitesOf(scenario: Scenario): Sites | undefined {
   const of = new Int32Array(peers)
   for (let node = 0; node < peers; node++) {
     const name = siteName(scenario, sites, node)
-    let number = numbers.get(name)
-    if (number === undefined) {
-      number = numbers.size
-      numbers.set(name, number)
-      first.push(node)
-    }
+    const number = numbers.getOrInsertComputed(name, () => first.push(node) - 1)
     of[node] = number
   }
   return { of, names: [...numbers.keys()], first, shareLine: true }

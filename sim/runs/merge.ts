@@ -127,8 +127,7 @@ function refuseMixture(found: readonly Found[]): void {
   const seen = new Map<string, { value: string; file: string }>()
   for (const { file, run } of found) {
     for (const [subject, value] of listInputs(run.outcome)) {
-      const first = seen.get(subject) ?? { value, file }
-      seen.set(subject, first)
+      const first = seen.getOrInsert(subject, { value, file })
       if (first.value === value) continue
       throw new Refusal('Malformed', `${first.file} and ${file} belong to experiments that differ in ${subject}`, {
         fix: 'merge each experiment separately, or remove the outdated results and run their shards again'

@@ -3,7 +3,7 @@
  * the process has no network. In any case, Node's permission model denies it files and child processes.
  */
 import { execFileSync, spawn } from 'node:child_process'
-import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs'
+import { closeSync, mkdtempDisposableSync, openSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { extname, join } from 'node:path'
 import type { ScheduleCode } from '../scenario.ts'
@@ -23,18 +23,14 @@ const VARIABLES: readonly string[] = ['now', 'callsPerSecond', 'random']
 
 /** A run never yields, and the pipes of `spawn` cannot be read synchronously. */
 function openPipe(): { reading: number; writing: number } {
-  const directory = mkdtempSync(join(tmpdir(), 'upstart-sim-'))
-  try {
-    const path = join(directory, 'pipe')
-    execFileSync('mkfifo', [path])
-    // Opening one end would block until the other is open.
-    const both = openSync(path, 'r+')
-    const ends = { reading: openSync(path, 'r'), writing: openSync(path, 'w') }
-    closeSync(both)
-    return ends
-  } finally {
-    rmSync(directory, { recursive: true })
-  }
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'upstart-sim-'))
+  const path = join(directory.path, 'pipe')
+  execFileSync('mkfifo', [path])
+  // Opening one end would block until the other is open.
+  const both = openSync(path, 'r+')
+  const ends = { reading: openSync(path, 'r'), writing: openSync(path, 'w') }
+  closeSync(both)
+  return ends
 }
 
 /** Returns undefined if the process does not start. It exits when this process does. */

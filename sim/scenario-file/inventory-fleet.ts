@@ -58,8 +58,7 @@ export function buildInventory({ peers }: Pick<PeerList, 'peers'>, wanted: numbe
     const isGroup = members[0]!.group !== null && there.length > 0
     if (isGroup) groups.push([rowOf.length, there.length])
     for (const peer of there) {
-      if (!indexes.has(peer)) indexes.set(peer, rows.push(peer) - 1)
-      rowOf.push(indexes.get(peer)!)
+      rowOf.push(indexes.getOrInsertComputed(peer, () => rows.push(peer) - 1))
       groupOf.push(isGroup ? groups.length - 1 : -1)
     }
   }

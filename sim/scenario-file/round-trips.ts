@@ -74,8 +74,7 @@ function readList(file: string, rows: readonly TableRow[]): Latencies {
     const name = cellOf(row, column)
     if (name === '') throw table.refusal(row, column, 'is not a region', FORM)
     const key = keyOf(name)
-    if (!regions.has(key)) regions.set(key, { name, delays: new Map() })
-    return regions.get(key)!
+    return regions.getOrInsertComputed(key, () => ({ name, delays: new Map() }))
   }
   for (const row of table.body) {
     const source = regionAt(row, from)

@@ -159,8 +159,7 @@ export class StopJudge {
 
   #find(name: string): Member {
     const fresh = { isServing: false, hasRun: false, hasFailed: false, isOnlyDrained: false, countsAtMs: 0 }
-    if (!this.#members.has(name)) this.#members.set(name, { ...fresh, outages: new Map() })
-    return this.#members.get(name)!
+    return this.#members.getOrInsertComputed(name, () => ({ ...fresh, outages: new Map() }))
   }
 
   #take(name: string, taking: Taking, isExempt: boolean, atMs: number): string | undefined {

@@ -26,14 +26,11 @@ const MAX_PARSED = 256
 
 function runsOf({ cron, timezone }: WindowTimes): Runs {
   const key = `${timezone} ${cron}`
-  let found = parsed.get(key)
-  if (found === undefined) {
+  return parsed.getOrInsertComputed(key, () => {
     if (parsed.size >= MAX_PARSED) parsed.clear()
     // The job is paused, because only its times are needed and it must not start a timer.
-    found = { cron: new Cron(cron, { timezone, paused: true }), lastMs: Number.NaN, nextMs: Number.NaN }
-    parsed.set(key, found)
-  }
-  return found
+    return { cron: new Cron(cron, { timezone, paused: true }), lastMs: Number.NaN, nextMs: Number.NaN }
+  })
 }
 
 /** Returns what is wrong with an expression or a time zone, including the fix, or undefined if both are valid. */

@@ -158,8 +158,7 @@ export class StatementIndex {
       return number
     }
     const { body } = statement
-    const subjects = this.#about.get(body.what) ?? new Map<string, readonly Statement[]>()
-    this.#about.set(body.what, subjects)
+    const subjects = this.#about.getOrInsertComputed(body.what, () => new Map<string, readonly Statement[]>())
     const subject = subjectOf(body)
     // Pauses are sorted by expiry, latest first, so that those still in force are at the front.
     const about = [...(subjects.get(subject) ?? NONE), statement]

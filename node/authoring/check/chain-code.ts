@@ -228,8 +228,7 @@ export class ChainCode {
     const original = this.#plan.versions.find(({ version, isReplaced }) => version === earlier && !isReplaced)
     if (original !== undefined && original !== planned) return this.#identityOf(original)
     const path = join(planned.directory, planned.upgrade.object)
-    if (!this.#hashes.has(path)) this.#hashes.set(path, hash('sha256', readFileSync(path)).slice(0, 16))
-    return this.#hashes.get(path)!
+    return this.#hashes.getOrInsertComputed(path, () => hash('sha256', readFileSync(path)).slice(0, 16))
   }
 
   #object(planned: PlannedVersion): CheckedCode['old'] {

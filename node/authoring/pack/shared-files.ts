@@ -60,8 +60,7 @@ export class SharedFiles {
   add(file: string, offset: number, contents: Uint8Array): void {
     const { length } = contents
     if (length < LEAST_SHARED_BYTES) return
-    if (!this.#byLength.has(length)) this.#byLength.set(length, [])
-    this.#byLength.get(length)!.push({ range: [file, offset, length], contents })
+    this.#byLength.getOrInsert(length, []).push({ range: [file, offset, length], contents })
   }
 
   hasLength(length: number): boolean {

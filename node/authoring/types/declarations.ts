@@ -191,16 +191,15 @@ class Writer {
     if ('package' in found) return this.#foreign(`${name} of ${found.package}`)
     if (!DECLARATIONS.has(found.node.type)) return this.#foreign(name)
     const key = `${found.module.path} ${found.node.start}`
-    const known = this.#names.get(key)
-    if (known !== undefined) return known
-    const { id } = found.node as { id?: Node | null }
-    const own = id?.type === 'Identifier' ? id.name : name
-    let free = own
-    for (let count = 2; this.#taken.has(free); count++) free = `${own}${count}`
-    this.#taken.add(free)
-    this.#names.set(key, free)
-    this.#waiting.push({ ...found, name: free })
-    return free
+    return this.#names.getOrInsertComputed(key, () => {
+      const { id } = found.node as { id?: Node | null }
+      const own = id?.type === 'Identifier' ? id.name : name
+      let free = own
+      for (let count = 2; this.#taken.has(free); count++) free = `${own}${count}`
+      this.#taken.add(free)
+      this.#waiting.push({ ...found, name: free })
+      return free
+    })
   }
 
   #foreign(name: string): string {

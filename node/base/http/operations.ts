@@ -133,10 +133,9 @@ const known = new WeakMap<RecordedRequest, string>()
 
 /** Returns the JSON-RPC method or the GraphQL operation, or the empty string. The names in a batch are joined with "+". */
 export function operationOf(request: RecordedRequest): string {
-  if (!known.has(request)) {
+  return known.getOrInsertComputed(request, () => {
     const names = messagesIn(request).flatMap(namesIn)
     const valid = new Set(names.filter((name) => typeof name === 'string' && OPERATION.test(name)))
-    known.set(request, [...valid].sort().slice(0, MAX_NAMED).join('+'))
-  }
-  return known.get(request)!
+    return [...valid].sort().slice(0, MAX_NAMED).join('+')
+  })
 }

@@ -35,8 +35,7 @@ function load(): CallC | null {
   const system = koffi.load(null)
   const functions = new Map<string, (...args: unknown[]) => unknown>()
   return (definition, ...args) => {
-    if (!functions.has(definition)) functions.set(definition, system.func(definition))
-    const result = functions.get(definition)!(...args)
+    const result = functions.getOrInsertComputed(definition, () => system.func(definition))(...args)
     if (result !== null && result !== -1) return result
     const code = getSystemErrorName(-koffi.errno())
     throw Object.assign(new Error(`${code}: ${definition}`), { code })

@@ -27,9 +27,7 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
   const mounts = new Map<string, Mount[]>()
   const mountsOf = (pid: number | 'self'): Mount[] => {
     const namespace = readProcessLink(pid, 'ns/mnt')
-    const known = mounts.get(namespace) ?? parseMounts(readProcessFile(pid, 'mountinfo'))
-    mounts.set(namespace, known)
-    return known
+    return mounts.getOrInsertComputed(namespace, () => parseMounts(readProcessFile(pid, 'mountinfo')))
   }
   const own = mountsOf('self')
   const places = paths.flatMap((path) => {
@@ -39,14 +37,12 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
   /** Caches lookups per mount namespace, because many processes have the same libraries and logs open. */
   const known = new Map<Mount[], Map<string, string | undefined>>()
   const pathOf = (file: string, seen: Mount[]): string | undefined => {
-    const paths = known.get(seen) ?? new Map<string, string | undefined>()
-    known.set(seen, paths)
-    if (!paths.has(file)) {
+    const paths = known.getOrInsertComputed(seen, () => new Map<string, string | undefined>())
+    return paths.getOrInsertComputed(file, () => {
       const place = placeOf(file, seen)
       const above = places.find((one) => isBelow(place, one.place))
-      paths.set(file, above && above.path + Buffer.from(place.slice(above.place.length), BYTES).toString())
-    }
-    return paths.get(file)
+      return above && above.path + Buffer.from(place.slice(above.place.length), BYTES).toString()
+    })
   }
   return processIds().flatMap((pid) => {
     if (pid === process.pid) return []

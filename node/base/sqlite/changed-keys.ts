@@ -33,7 +33,7 @@ export class ChangedKeys {
   /** Records that the open transaction has written an entry. */
   note(space: string, key: string): void {
     if (this.#hasOverflowed) return
-    const open = keysIn(this.#open, space)
+    const open = this.#open.getOrInsertComputed(space, () => new Set())
     if (open.has(key)) return
     open.add(key)
     this.#openSize += 1
@@ -49,7 +49,7 @@ export class ChangedKeys {
   /** Records that the transaction has been committed or rolled back. */
   settle(): void {
     for (const [space, keys] of this.#open) {
-      const settled = keysIn(this.#settled, space)
+      const settled = this.#settled.getOrInsertComputed(space, () => new Set())
       for (const key of keys) settled.add(key)
     }
     this.#open.clear()
@@ -67,10 +67,4 @@ export class ChangedKeys {
         yield [space, key]
       }
   }
-}
-
-function keysIn(all: Keys, space: string): Set<string> {
-  const keys = all.get(space) ?? new Set()
-  all.set(space, keys)
-  return keys
 }

@@ -71,9 +71,7 @@ export class SourceModule {
 
   /** Parses a module. @param text the source, if it should not be read from `path` */
   static open(path: string, text = readFileSync(path, 'utf8'), known = new Map<string, SourceModule>()): SourceModule {
-    const found = known.get(path) ?? new SourceModule(path, text, known)
-    known.set(path, found)
-    return found
+    return known.getOrInsertComputed(path, () => new SourceModule(path, text, known))
   }
 
   #read(statement: Statement): void {

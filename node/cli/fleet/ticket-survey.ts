@@ -70,12 +70,11 @@ export class TicketSurvey {
   }
 
   find(peer: string): SurveyedPeer {
-    const known = this.#byId.get(peer)
-    if (known !== undefined) return known
-    const added: SurveyedPeer = { peer, name: null, addresses: new Set(), neighbours: [], hasRecord: false }
-    this.#byId.set(peer, added)
-    this.peers.push(added)
-    return added
+    return this.#byId.getOrInsertComputed(peer, () => {
+      const added: SurveyedPeer = { peer, name: null, addresses: new Set(), neighbours: [], hasRecord: false }
+      this.peers.push(added)
+      return added
+    })
   }
 
   addAddress(address: string): SurveyedPeer {

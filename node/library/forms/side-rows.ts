@@ -77,12 +77,10 @@ export class SideRows {
 
   /** Whether the space may have rows. The result is cached, so that lookups in an empty space never reach the store. */
   has(space: string): boolean {
-    let isFilled = this.#isFilled.get(space)
-    if (isFilled === undefined) {
-      isFilled = [...this.#state.entries({ prefix: prefixOf(space), limit: 1 })].length > 0
-      this.#isFilled.set(space, isFilled)
-    }
-    return isFilled
+    return this.#isFilled.getOrInsertComputed(
+      space,
+      () => [...this.#state.entries({ prefix: prefixOf(space), limit: 1 })].length > 0
+    )
   }
   get isEmpty(): boolean {
     return this.#spaces.length === 0

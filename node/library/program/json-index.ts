@@ -65,9 +65,9 @@ export class SpanIndex {
 
   findByKey(key: string, value: unknown): Occurrences | undefined {
     this.#groups ??= Map.groupBy(this.#scalars, (span) => span.key)
-    if (!this.#groups.has(key)) return undefined
-    if (!this.#byKey.has(key)) this.#byKey.set(key, groupByValue(this.#groups.get(key)!))
-    return this.#byKey.get(key)!.get(value)
+    const group = this.#groups.get(key)
+    if (group === undefined) return undefined
+    return this.#byKey.getOrInsertComputed(key, () => groupByValue(group)).get(value)
   }
 
   /** Returns the only place from which the value of a field can come. */

@@ -69,11 +69,7 @@ export interface TarEntry {
   contents?: Chunks | undefined
 }
 
-async function concatenate(chunks: Chunks): Promise<Buffer> {
-  const all: Uint8Array[] = []
-  for await (const chunk of chunks) all.push(chunk)
-  return Buffer.concat(all)
-}
+const concatenate = async (chunks: Chunks): Promise<Buffer> => Buffer.concat(await Array.fromAsync(chunks))
 
 /** Yields a tar archive. */
 export async function* streamTar(entries: Iterable<TarEntry>): AsyncGenerator<Uint8Array> {

@@ -585,8 +585,7 @@ class HeldPieces {
 
   /** Adds a piece, and returns the piece that it replaces, if any. */
   set(bundle: string, index: number, piece: HeldPiece): HeldPiece | undefined {
-    const pieces = this.#bundles.get(bundle) ?? new Map<number, HeldPiece>()
-    this.#bundles.set(bundle, pieces)
+    const pieces = this.#bundles.getOrInsertComputed(bundle, () => new Map<number, HeldPiece>())
     const earlier = pieces.get(index)
     pieces.set(index, piece)
     this.#count(piece, 1)

@@ -109,8 +109,7 @@ export class Calls {
     const { CallerQueue, CallServer } = await import('./server.ts')
     const accept = (wire: Wire): void => {
       if (this.#isClosed) return wire.abort('this peer is stopping')
-      const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
-      this.#queues.set(wire.peer, queue)
+      const queue = this.#queues.getOrInsertComputed(wire.peer, () => new CallerQueue(this.#init.concurrency ?? 256))
       const server = new CallServer({
         wire,
         queue,
@@ -132,11 +131,9 @@ export class Calls {
    */
   async #connected(peer: string, addresses: string[], { timeoutMs, signal }: Call): Promise<CallClient> {
     if (this.#isClosed) throw new CallError('Unavailable', 'this peer is stopping')
-    let connecting = this.#connecting.get(peer)
-    if (connecting === undefined) {
-      connecting = this.#connect(peer, addresses).finally(() => this.#connecting.delete(peer))
-      this.#connecting.set(peer, connecting)
-    }
+    const connecting = this.#connecting.getOrInsertComputed(peer, () =>
+      this.#connect(peer, addresses).finally(() => this.#connecting.delete(peer))
+    )
     const { promise: ended, reject } = Promise.withResolvers<never>()
     const cancel = (): void =>
       reject(notExecuted('Cancelled', `call to ${peer}: cancelled by its caller; not executed`))

@@ -13,8 +13,7 @@ export class ClassCounters {
   readonly #classes = new Map<string, BoundedCounts>()
 
   add(object: string, className: string, version: number, counts: readonly Count[]): void {
-    const sums = this.#classes.get(className) ?? new BoundedCounts()
-    this.#classes.set(className, sums)
+    const sums = this.#classes.getOrInsertComputed(className, () => new BoundedCounts())
     for (const one of counts) sums.add({ ...one, source: { object, version: String(version) } })
   }
 

@@ -120,11 +120,10 @@ export async function openGateway(
     const { ProxyServer } = await import('./proxy-server.ts')
     if (record !== null) recorder ??= await recorderFor(record, log)
     const key = `${pinned.class}@${pinned.version}`
-    if (!orders.has(key)) orders.set(key, new RequestOrder())
     const overwritesForwardedFor = overwriteForwardedFor.some((one) => selectsListener(one, pinned))
     return new ProxyServer(
       { pinned, names, waitMs, overwritesForwardedFor, peer, budget, log, recorder },
-      orders.get(key)!
+      orders.getOrInsertComputed(key, () => new RequestOrder())
     )
   }
   const update = async (addresses: Addresses, isAwaited: IsAwaited): Promise<void> => {

@@ -121,8 +121,7 @@ export class ProxyServer implements ProxyListener {
   }
 
   calledService(peer: string | null): Service {
-    if (!this.#called.has(peer)) this.#called.set(peer, new CalledService(this.#init, peer))
-    return this.#called.get(peer)!
+    return this.#called.getOrInsertComputed(peer, () => new CalledService(this.#init, peer))
   }
 
   onForeignProtocol(protocol: ForeignProtocol, client: Socket): void {

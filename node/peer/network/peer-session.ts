@@ -4,6 +4,7 @@
  * validates each message and reads no faster than its consumer.
  */
 
+import { memoize } from '../../../src/caches.ts'
 import {
   MAX_MESSAGE_BYTES,
   type Message,
@@ -24,20 +25,12 @@ import type { Wire } from './wire.ts'
 export const MAX_QUEUED_BYTES = 64 * 1024 * 1024
 /** The message with the most items is a full digest, which has about 11,400. */
 const MAX_MESSAGE_ITEMS = 32_768
-const frames = new WeakMap<Message, [Uint8Array]>()
 
 /**
  * Encodes a message. Frames are cached, so a message for many neighbours is encoded once.
  * Throws Refusal `Malformed` or `Oversize`.
  */
-function frameOfMessage(message: Message): Parts {
-  let frame = frames.get(message)
-  if (frame === undefined) {
-    frame = [frameOf(message, MAX_MESSAGE_BYTES)]
-    frames.set(message, frame)
-  }
-  return frame
-}
+const frameOfMessage = memoize((message: Message): Parts => [frameOf(message, MAX_MESSAGE_BYTES)])
 
 interface Queued {
   frame: readonly Uint8Array[]

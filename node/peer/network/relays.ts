@@ -184,8 +184,7 @@ class DirectDialer {
   #dial({ remotePeer, direction }: Connection, now: number): void {
     const peer = remotePeer.toString()
     const firstMs = direction === 'inbound' ? FIRST_INBOUND_MS : FIRST_OUTBOUND_MS
-    const last = this.#dials.get(peer) ?? { at: now + firstMs, retryMs: FIRST_OUTBOUND_MS }
-    this.#dials.set(peer, last)
+    const last = this.#dials.getOrInsertComputed(peer, () => ({ at: now + firstMs, retryMs: FIRST_OUTBOUND_MS }))
     const addresses = this.#addresses(peer)
     if (now < last.at || addresses.length === 0) return
     this.#dials.set(peer, { at: now + last.retryMs, retryMs: Math.min(MAX_RETRY_MS, BACKOFF_FACTOR * last.retryMs) })

@@ -59,8 +59,7 @@ export class OutputLog {
 
   /** Queues a line without blocking. If lines are dropped, their number is reported with the next successful write. */
   write(object: string, line: OutputLine): void {
-    const file = this.#files.get(object) ?? new OutputFile(this.#directory, object)
-    this.#files.set(object, file)
+    const file = this.#files.getOrInsertComputed(object, () => new OutputFile(this.#directory, object))
     file.append(line)
   }
 

@@ -31,8 +31,7 @@ export class ServerTemporaries {
 
   acquire(object: string, version: number): HeldTemporary {
     const key = `${object}@${version}`
-    const used = this.#used.get(key) ?? { directory: this.#create(), users: 0 }
-    this.#used.set(key, used)
+    const used = this.#used.getOrInsertComputed(key, () => ({ directory: this.#create(), users: 0 }))
     used.users += 1
     const release = async (): Promise<void> => {
       used.users -= 1

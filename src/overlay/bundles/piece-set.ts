@@ -36,14 +36,11 @@ export class PieceSet implements Iterable<number> {
   }
 
   static #endsOf(count: number): { none: PieceSet; all: PieceSet } {
-    let ends = PieceSet.#ends.get(count)
-    if (ends === undefined) {
+    return PieceSet.#ends.getOrInsertComputed(count, () => {
       const used = Array.from({ length: Math.ceil(count / 32) }, (_, at) => lowestBits(count - 32 * at))
       const empty = used.map(() => 0)
-      ends = { none: new PieceSet(count, 0, empty), all: new PieceSet(count, count, used) }
-      PieceSet.#ends.set(count, ends)
-    }
-    return ends
+      return { none: new PieceSet(count, 0, empty), all: new PieceSet(count, count, used) }
+    })
   }
 
   #withWords(words: Words): PieceSet {

@@ -81,29 +81,22 @@ interface Opened<Body> {
   readonly unknown: UnknownFields | undefined
 }
 
-function parseSealed<Body>({ what, maxBytes, schema }: Format<Body>, bytes: Uint8Array): Opened<Body> {
+/** Parses a sealed document, and verifies that the peer named in it has signed it. @throws Refusal otherwise */
+export function unseal<Body extends { readonly peer: string }>(
+  { what, maxBytes, schema, domain }: Format<Body>,
+  keyOf: (peer: string) => KeyObject,
+  bytes: Uint8Array
+): Opened<Body> {
   checkSize(bytes, maxBytes, what)
   if (bytes.byteLength <= SIGNATURE_BYTES)
     throw new Refusal('Malformed', `${what}: it is too short to contain a signature and a body`)
   const { result, unknown } = readKnownFields(schema, decode(bytes.subarray(SIGNATURE_BYTES), maxBytes, what))
   if (!result.success) throw new PlacedRefusal('Malformed', what, explain(result.error))
-  return { body: result.data, unknown }
-}
-
-export const readUnverifiedRecord = (bytes: Uint8Array): Opened<PeerRecord> => parseSealed(RECORD, bytes)
-
-/** Parses a sealed document, and verifies that the peer named in it has signed it. @throws Refusal otherwise */
-export function unseal<Body extends { readonly peer: string }>(
-  format: Format<Body>,
-  keyOf: (peer: string) => KeyObject,
-  bytes: Uint8Array
-): Opened<Body> {
-  const opened = parseSealed(format, bytes)
-  const { peer } = opened.body
-  const signed = message(format.domain, bytes.subarray(SIGNATURE_BYTES))
+  const { peer } = result.data
+  const signed = message(domain, bytes.subarray(SIGNATURE_BYTES))
   if (!verifyEd25519(keyOf(peer), signed, bytes.subarray(0, SIGNATURE_BYTES)))
-    throw new Refusal('WrongSignature', `${format.what}: it names peer ${peer}, but is not signed by that peer`)
-  return opened
+    throw new Refusal('WrongSignature', `${what}: it names peer ${peer}, but is not signed by that peer`)
+  return { body: result.data, unknown }
 }
 
 /** Returns `unseal` for one format. Results are cached by the identity of the byte array. */
@@ -112,14 +105,11 @@ function opener<Body extends { readonly peer: string }, Signed>(
   keyOf: (peer: string) => KeyObject,
   opened: WeakMap<Uint8Array, Signed>
 ): (bytes: Uint8Array) => Signed {
-  return (bytes) => {
-    const known = opened.get(bytes)
-    if (known !== undefined) return known
-    const { body, unknown } = unseal(form, keyOf, bytes)
-    const signed = form.signed(body, bytes, hash53, unknown)
-    opened.set(bytes, signed)
-    return signed
-  }
+  return (bytes) =>
+    opened.getOrInsertComputed(bytes, () => {
+      const { body, unknown } = unseal(form, keyOf, bytes)
+      return form.signed(body, bytes, hash53, unknown)
+    })
 }
 
 /**

@@ -180,15 +180,14 @@ class Explorer {
   }
 
   #reachable(from: number): ReadonlySet<number> {
-    const known = this.#around.get(from)
-    if (known !== undefined) return known
-    const reached = new Set([from])
-    for (const pair of reached) {
-      if (reached.size >= MAX_NODES) break
-      for (const call of this.#unseen) reached.add(this.#step(pair, call).next)
-    }
-    this.#around.set(from, reached)
-    return reached
+    return this.#around.getOrInsertComputed(from, () => {
+      const reached = new Set([from])
+      for (const pair of reached) {
+        if (reached.size >= MAX_NODES) break
+        for (const call of this.#unseen) reached.add(this.#step(pair, call).next)
+      }
+      return reached
+    })
   }
 
   #checkOwn(call: Call, known: readonly number[]): void {

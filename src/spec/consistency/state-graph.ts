@@ -62,12 +62,11 @@ export class Pairs {
     const old = keyOf(pair.old)
     const next = keyOf(pair.next)
     const key = canonical(`${old} / ${next}`)
-    const known = this.#byKey.get(key)
-    if (known !== undefined) return known
-    const place = { number: this.#places.length, pair, old, next }
-    this.#places.push(place)
-    this.#byKey.set(key, place)
-    return place
+    return this.#byKey.getOrInsertComputed(key, () => {
+      const place = { number: this.#places.length, pair, old, next }
+      this.#places.push(place)
+      return place
+    })
   }
 
   /**

@@ -159,13 +159,12 @@ export class OpaqueTexts {
       const text = form[side].read(value)
       if (text === undefined) continue
       const key = `${at} ${text}`
-      const known = this.#names.get(key)
-      if (known !== undefined) return known
-      const name = `${MARK}${this.#names.size + 1}`
-      this.#names.set(key, name)
-      this.#texts.set(name, { text, form })
-      if (form.mayRepeat) this.repeating.add(JSON.stringify(name))
-      return name
+      return this.#names.getOrInsertComputed(key, () => {
+        const name = `${MARK}${this.#names.size + 1}`
+        this.#texts.set(name, { text, form })
+        if (form.mayRepeat) this.repeating.add(JSON.stringify(name))
+        return name
+      })
     }
     return undefined
   }

@@ -166,8 +166,7 @@ export class CallMetrics {
   }
 
   #rateOf(object: string): CallRate {
-    if (!this.#rates.has(object)) this.#rates.set(object, new CallRate())
-    return this.#rates.get(object)!
+    return this.#rates.getOrInsertComputed(object, () => new CallRate())
   }
 
   watchLoad(thresholds: readonly number[]): void {

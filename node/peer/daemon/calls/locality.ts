@@ -54,12 +54,11 @@ export class Locality {
     const object = core.resolve(className, version)?.object ?? core.log.schema.lineageOf(className)
     if (object === undefined || core.objects.get(object)?.isElsewhere !== false) return undefined
     this.#dropStaleResults()
-    if (!this.#own.has(object)) {
+    return this.#own.getOrInsertComputed(object, () => {
       const mayServe = ({ peer }: Candidate) => peer === core.id || this.#canStandIn(core.view.get(peer)!, object)
       const listMembers = (): Candidate[] => candidates(core, className, version, undefined).filter(mayServe)
-      this.#own.set(object, this.hasStandIns(object) ? listMembers() : this.#onlyThisPeer)
-    }
-    return this.#own.get(object)
+      return this.hasStandIns(object) ? listMembers() : this.#onlyThisPeer
+    })
   }
 
   /** Whether other members of the group may serve the calls that would go to this peer's object. */
@@ -94,11 +93,10 @@ export class Locality {
   #isShared(object: string): boolean {
     const { core, group } = this.#init
     this.#dropStaleResults()
-    if (!this.#shared.has(object)) {
+    return this.#shared.getOrInsertComputed(object, () => {
       const groups = [group, ...findHosts(core, object).map((one) => one.group)]
-      this.#shared.set(object, haveSameData(this.#runningSharing(object), groups))
-    }
-    return this.#shared.get(object)!
+      return haveSameData(this.#runningSharing(object), groups)
+    })
   }
 
   /** What was derived from the records stays valid until the core's next step. */

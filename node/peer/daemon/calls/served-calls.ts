@@ -96,21 +96,14 @@ export class ServedCalls {
 
   /** @param version the version that the clients call */
   counterOf(object: string, served: Served, version: number): CallCounter {
-    let counters = this.#counters.get(served)
-    if (counters === undefined) {
-      counters = new Map()
-      this.#counters.set(served, counters)
+    const counters = this.#counters.getOrInsertComputed(served, () => {
       if (this.#latest.get(object)?.attempt !== served.attempt) {
         const streak = new FailureStreak(() => mostlyFails(this.#init.published?.(object) ?? NO_CALLS))
         this.#latest.set(object, { attempt: served.attempt, streak })
       }
-    }
-    let counter = counters.get(version)
-    if (counter === undefined) {
-      counter = this.#createCounter(object, served, version)
-      counters.set(version, counter)
-    }
-    return counter
+      return new Map()
+    })
+    return counters.getOrInsertComputed(version, () => this.#createCounter(object, served, version))
   }
 
   #createCounter(object: string, served: Served, version: number): CallCounter {
@@ -187,13 +180,10 @@ export class ServedCalls {
 
   #totalsOf(object: string, version: number, running: number): Totals {
     const key = `${object} ${version} ${running}`
-    let totals = this.#totals.get(key)
-    if (totals === undefined) {
+    return this.#totals.getOrInsertComputed(key, () => {
       const durations = new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0)
-      totals = { object, version, running, calls: 0, failed: 0, durations, durationSumMs: 0, lastCallMs: 0 }
-      this.#totals.set(key, totals)
-    }
-    return totals
+      return { object, version, running, calls: 0, failed: 0, durations, durationSumMs: 0, lastCallMs: 0 }
+    })
   }
 }
 

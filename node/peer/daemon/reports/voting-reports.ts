@@ -160,8 +160,7 @@ export function publishVoting(below: Below): void {
     [...core.objects].flatMap(([object, { state }]): [string, VoterWatch][] => {
       const methods = core.log.schema.at(object, state.current?.version ?? 0)?.upgrade.interface.methods ?? {}
       if (!Object.hasOwn(methods, 'replicaVote')) return []
-      if (!watches.has(object)) watches.set(object, new VoterWatch(createPort(below, object)))
-      return [[object, watches.get(object)!]]
+      return [[object, watches.getOrInsertComputed(object, () => new VoterWatch(createPort(below, object)))]]
     })
   const readReports = () => {
     const reports = listWatches().map(([object, { report }]) => [object, report])

@@ -159,20 +159,18 @@ export class HostVolumes implements VolumeSource {
   }
 
   #check(directory: string): Promise<Verdict> {
-    const running = this.#checks.get(directory)
-    if (running !== undefined) return running
-    const check = this.#examine(directory)
-      .catch((error: unknown) => {
-        if (!isSystemError(error)) throw error
-        return describeUnchecked(obstacle(error))
-      })
-      .then((verdict) => {
-        this.#checks.delete(directory)
-        this.#record(directory, verdict)
-        return verdict
-      })
-    this.#checks.set(directory, check)
-    return check
+    return this.#checks.getOrInsertComputed(directory, () =>
+      this.#examine(directory)
+        .catch((error: unknown) => {
+          if (!isSystemError(error)) throw error
+          return describeUnchecked(obstacle(error))
+        })
+        .then((verdict) => {
+          this.#checks.delete(directory)
+          this.#record(directory, verdict)
+          return verdict
+        })
+    )
   }
 
   #record(directory: string, verdict: Verdict): void {

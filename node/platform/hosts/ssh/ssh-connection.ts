@@ -84,9 +84,7 @@ export class SshConnection {
   readonly #explained = new Map<string, Promise<Refusal>>()
 
   static to(destination: string): SshConnection {
-    const connection = SshConnection.#all.get(destination) ?? new SshConnection()
-    SshConnection.#all.set(destination, connection)
-    return connection
+    return SshConnection.#all.getOrInsertComputed(destination, () => new SshConnection())
   }
 
   /** @returns The settings with which ssh uses the connection, or null if it cannot be shared. */

@@ -103,11 +103,6 @@ function readTable(text: string, expectsHeading = false): Content {
 /** A rehearsal compares its responses again after each run, and pages are slow to parse. The player bounds the kept bodies. */
 const pages = new WeakMap<Buffer, Page>()
 
-function pageIn(bytes: Buffer, text: string): Page {
-  if (!pages.has(bytes)) pages.set(bytes, readPage(text))
-  return pages.get(bytes)!
-}
-
 /** Two texts can differ in their bytes and still mean the same, so only the digest of other bodies says that they differ. */
 const OPAQUE_TYPE = /^(image\/(?!svg)|audio\/|video\/|font\/|application\/(octet-stream|pdf|zip|gzip|x-tar|wasm))/i
 
@@ -128,7 +123,8 @@ export function contentOf(sample: Sample, { body, headers }: Observation, old?: 
   const text = bytes.toString(isUnicode ? 'utf8' : 'latin1')
   const json = parseJson(text)
   if (json !== undefined) return { ...structure(json), json: text }
-  if (type.includes('html') && text.includes('<')) return { format: 'page', value: summary, page: pageIn(bytes, text) }
+  if (type.includes('html') && text.includes('<'))
+    return { format: 'page', value: summary, page: pages.getOrInsertComputed(bytes, () => readPage(text)) }
   if (/csv|tab-separated/.test(type)) return readTable(text, old?.hasHeading)
   if (/css|javascript/.test(type)) return { format: 'asset', value: summary }
   const tags = /html|xml/.test(type) ? readTags(text) : {}

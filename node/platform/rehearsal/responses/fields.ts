@@ -53,8 +53,7 @@ export const fieldPath = (path: string, key: string): string => `${path === ROOT
 export function columnsOf(value: unknown): Columns {
   const columns: Columns = new Map()
   const add = (path: string, scalar: unknown): void => {
-    if (!columns.has(path)) columns.set(path, [])
-    columns.get(path)!.push(scalar)
+    columns.getOrInsert(path, []).push(scalar)
   }
   const visit = (one: unknown, path: string): void => {
     if (!isRecord(one) || Object.keys(one).length === 0) add(path, one)

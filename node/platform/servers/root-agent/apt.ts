@@ -12,7 +12,7 @@ import {
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
+  mkdtempDisposableSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -213,15 +213,11 @@ export class Apt {
       stanzas.push(
         `${(await output(system, ['dpkg-deb', '--field', '--', file])).trim()}\nStatus: install ok installed`
       )
-    const work = mkdtempSync(join(system.root, CACHE, '.status-'))
-    try {
-      writeFileSync(join(work, 'status'), `${stanzas.join('\n\n')}\n`)
-      // Without the last option, apt would store the imagined state in its cache.
-      const options = ['-o', `Dir::State::status=${join(work, 'status')}`, '-o', 'Dir::Cache::pkgcache=']
-      await this.#simulate(files, packages, listed, options)
-    } finally {
-      rmSync(work, { recursive: true, force: true })
-    }
+    using work = mkdtempDisposableSync(join(system.root, CACHE, '.status-'))
+    writeFileSync(join(work.path, 'status'), `${stanzas.join('\n\n')}\n`)
+    // Without the last option, apt would store the imagined state in its cache.
+    const options = ['-o', `Dir::State::status=${join(work.path, 'status')}`, '-o', 'Dir::Cache::pkgcache=']
+    await this.#simulate(files, packages, listed, options)
     this.#approvedRollback = stamp
   }
 

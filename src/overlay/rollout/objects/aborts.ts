@@ -18,16 +18,14 @@ interface AbortKnowledge {
 const scopes = new WeakMap<Entry, AbortScope>()
 
 function scopeOf(log: UpgradeLog, entry: Entry): AbortScope {
-  const known = scopes.get(entry)
-  if (known !== undefined) return known
-  const schema = log.schemaOf(entry.hash)
-  const { classes } = entry.manifest
-  const scope: AbortScope = {
-    classes: classes.map(({ to }) => ({ object: schema.find(to, entry.version)?.object ?? to })),
-    application: findApplicationRole(classes)
-  }
-  scopes.set(entry, scope)
-  return scope
+  return scopes.getOrInsertComputed(entry, () => {
+    const schema = log.schemaOf(entry.hash)
+    const { classes } = entry.manifest
+    return {
+      classes: classes.map(({ to }) => ({ object: schema.find(to, entry.version)?.object ?? to })),
+      application: findApplicationRole(classes)
+    }
+  })
 }
 
 function* walkScopes(log: UpgradeLog, path: readonly Entry[], after: Entry, last: Entry): Iterable<AbortScope> {

@@ -108,8 +108,7 @@ export class Removals {
     const { outage } = this.#host
     const { object } = hosted.state
     if (!hosted.busy && !outage.affects(hosted)) return now
-    const since = this.#waitingSince.get(object) ?? now
-    this.#waitingSince.set(object, since)
+    const since = this.#waitingSince.getOrInsert(object, now)
     return outage.stall !== undefined || hosted.service === 'failing' ? since + shortened(UNIT_PATIENCE_MS) : NEVER
   }
 

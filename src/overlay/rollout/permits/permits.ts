@@ -449,12 +449,12 @@ function earlierAsker(state: PermitState, view: PermitView): string | undefined 
 const ORDERS = new WeakMap<Roster, readonly string[]>()
 
 function inOrder(roster: Roster, view: Pick<PermitView, 'hash53'>): readonly string[] {
-  const known = ORDERS.get(roster)
-  if (known !== undefined) return known
-  const places = new Map(roster.members.map((peer) => [peer, view.hash53(`${roster.group}/${roster.number}/${peer}`)]))
-  const order = [...roster.members].sort((a, b) => places.get(a)! - places.get(b)! || (a < b ? -1 : 1))
-  ORDERS.set(roster, order)
-  return order
+  return ORDERS.getOrInsertComputed(roster, () => {
+    const places = new Map(
+      roster.members.map((peer) => [peer, view.hash53(`${roster.group}/${roster.number}/${peer}`)])
+    )
+    return [...roster.members].sort((a, b) => places.get(a)! - places.get(b)! || (a < b ? -1 : 1))
+  })
 }
 
 export function permitRecord(state: PermitState, group: string): PermitRecord {

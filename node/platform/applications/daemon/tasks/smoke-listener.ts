@@ -62,8 +62,8 @@ export class SmokeListener implements ProxyListener, Disposable {
     const running = serving(object)
     if (running === undefined)
       return { by: 'waiting', maxMs: waitMs, refusal: new CallError('Unavailable', `${object} does not serve`) }
-    if (!this.#services.has(running)) this.#services.set(running, this.#connectTo(running))
-    return { by: 'connection', service: this.#services.get(running)!, addsForwardedFor: true }
+    const service = this.#services.getOrInsertComputed(running, () => this.#connectTo(running))
+    return { by: 'connection', service, addsForwardedFor: true }
   }
 
   async settled(signal: AbortSignal): Promise<SettledRoute> {
