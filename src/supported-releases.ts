@@ -14,16 +14,16 @@ export interface OldHost {
   release: string | null
 }
 
-/** Compares the major and minor number of a release with those of the oldest supported one. It is NaN if the string has none. */
-function compareWithOldest(release: string): number {
+/** Compares releases by their major and minor numbers. A string without such numbers is before no other. */
+export function isBefore(release: string, other: string): boolean {
   const [major, minor] = release.split('.').map(Number)
-  const [oldestMajor, oldestMinor] = OLDEST_SUPPORTED.release.split('.').map(Number)
-  return major === oldestMajor ? minor! - oldestMinor! : major! - oldestMajor!
+  const [otherMajor, otherMinor] = other.split('.').map(Number)
+  return major === otherMajor ? minor! < otherMinor! : major! < otherMajor!
 }
 
 /** A release that is not known is not too old, because a peer's annex arrives later than its record. */
 export const isTooOld = (release: string | null | undefined): release is string =>
-  release != null && compareWithOldest(release) < 0
+  release != null && isBefore(release, OLDEST_SUPPORTED.release)
 
 export const WAYS_FORWARD: Remedy = [
   option(

@@ -7,10 +7,10 @@ import { all, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import { selectsPeer } from '../../../src/schedule/selected-peers.ts'
-import { OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
+import { isBefore, OLDEST_SUPPORTED } from '../../../src/supported-releases.ts'
 import { runsWorker } from '../../../src/upgrade/application/application.ts'
 import { independentSchedule } from '../../../src/upgrade/application/independent-hosts.ts'
-import { isAtLeast, isGone, nameOf } from '../../peer/status/report/peer-status.ts'
+import { isGone, nameOf } from '../../peer/status/report/peer-status.ts'
 import type { PeerStatus } from '../../peer/status/report/status.ts'
 import { fileNameOf } from '../scaffold/scaffold.ts'
 import { listWorkers, type ServiceFile, type ServiceSettings } from './service-file.ts'
@@ -138,7 +138,7 @@ export function listEarlierHosts({ peers }: ReleaseHosts, needed: string): PeerS
   // An offline host cannot report its release, and must not hold the others back.
   const judged = peers.length === 1 ? peers : peers.filter(({ missed, release }) => !missed || release != null)
   // A peer whose annex has not arrived runs at least the oldest supported release.
-  return judged.filter((peer) => !isAtLeast({ ...peer, release: peer.release ?? OLDEST_SUPPORTED.release }, needed))
+  return judged.filter(({ release }) => isBefore(release ?? OLDEST_SUPPORTED.release, needed))
 }
 
 /** The schedule in the file is for releases. A first installation interrupts nothing, so only the choice of hosts applies to it. */

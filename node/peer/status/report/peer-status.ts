@@ -19,13 +19,6 @@ export { isPlacedElsewhere }
 /** Returns true if a peer is not expected to return. Either the peer has left, or it is disconnected and was excluded or told to leave. */
 export const isGone = ({ gone }: Pick<PeerStatus, 'gone'>): boolean => gone
 
-/** Whether a peer is known to run a release of upstart-peer, or a later one. */
-export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
-  const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
-  const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
-  return major === neededMajor ? minor >= neededMinor : major > neededMajor
-}
-
 /** Whether the annex of a peer has arrived. Until then, the status has only the facts in the peer's record. */
 export const hasAnnex = ({ release }: Pick<PeerStatus, 'release'>): boolean => release !== null
 

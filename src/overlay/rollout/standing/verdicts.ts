@@ -1,4 +1,5 @@
 /** Stores that a version has worked, or that a host has left it while it was faulty, and exchanges that with other peers (SPEC L52). */
+import { isBefore, OLDEST_SUPPORTED } from '../../../supported-releases.ts'
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
@@ -18,11 +19,6 @@ import { STEADY_RELEASES } from '../../protocol/snapshot.ts'
 import type { Standings } from './standings.ts'
 
 type Finding = Partial<Omit<Verdict, 'version' | 'hash'>>
-
-/** `localeCompare` with options would build a collator for each annex. */
-const BY_NUMBERS = new Intl.Collator('en', { numeric: true })
-
-const isBefore = (since: string, { release = since }: AnnexFields): boolean => BY_NUMBERS.compare(release, since) < 0
 
 const FACTS = ['isSteady', 'hasServedRequests', 'hasPassedSmokeTest'] as const
 
@@ -98,11 +94,13 @@ export class Verdicts {
     if (record === undefined || isWrittenOff(record, this.#context.statements)) return
     this.#readPublished(annex.proven)
     this.#readPublished(annex.earlierFaults)
-    if (annex.traffic === undefined || !isBefore('0.9', annex)) return
+    // Only a stored annex can be that old.
+    const writer = annex.release ?? OLDEST_SUPPORTED.release
+    if (annex.traffic === undefined || !isBefore(writer, '0.9')) return
     for (const [object, traffic] of Object.entries(annex.traffic)) {
       const release = this.#findVersion(object, traffic.version)
       if (hasWorkedBy(traffic)) this.learn(object, release, { hasServedRequests: true })
-      if (isBefore('0.8', annex) && traffic.served >= STEADY_REQUESTS) this.learn(object, release, { isSteady: true })
+      if (isBefore(writer, '0.8') && traffic.served >= STEADY_REQUESTS) this.learn(object, release, { isSteady: true })
     }
   }
 
