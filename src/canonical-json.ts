@@ -105,13 +105,6 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
   }
 }
 
-/** Validates a decoded document. @throws Refusal Malformed, with a message that lists the first invalid fields */
-export function parseAs<T>(schema: z.ZodType<T>, value: unknown, what: string): T {
-  const parsed = schema.safeParse(value)
-  if (!parsed.success) throw new PlacedRefusal('Malformed', what, explain(parsed.error))
-  return parsed.data
-}
-
 /** Summarizes the first issues of a failed validation in one short line. */
 export function explain(error: z.ZodError): string {
   const lines = error.issues.slice(0, 3).map((issue) => {
