@@ -355,11 +355,13 @@ export class ObjectSupervisor {
       boundMs
     )
     await Promise.all([extensionStopped, ...objects.map(({ server }) => server?.ports.close())])
+    // A state whose comparison is killed counts as incomparable, so an eviction that went on would choose the wrong one.
+    const swept = this.#init.previous?.close()
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.all(objects.map(({ name }) => stateGuard?.onEnded(name)))
     const queues = objects.map(({ queue }) => queue)
-    await Promise.allSettled([this.#init.previous?.close(), this.#extension?.afterShutdown(), ...ended, ...queues])
+    await Promise.allSettled([swept, this.#extension?.afterShutdown(), ...ended, ...queues])
   }
 
   #toClosing({ name, service }: Hosted): ClosingObject {

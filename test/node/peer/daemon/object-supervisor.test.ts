@@ -8,8 +8,9 @@ import { repeat } from '../../../../node/base/os/repeating.ts'
 import { STATE_FILE } from '../../../../node/base/sqlite/object-state.ts'
 import { AttemptDirectories } from '../../../../node/peer/daemon/objects/attempt-directories.ts'
 import type { ObjectExtension } from '../../../../node/peer/daemon/objects/extension.ts'
-import { ObjectSupervisor } from '../../../../node/peer/daemon/objects/object-supervisor.ts'
+import { ObjectSupervisor, type ObjectSupervisorInit } from '../../../../node/peer/daemon/objects/object-supervisor.ts'
 import type { ObjectSite } from '../../../../node/peer/daemon/objects/process-plans.ts'
+import type { StateRetention } from '../../../../node/peer/daemon/objects/state-retention.ts'
 import type { Host, ObjectPlan, ObjectProcess } from '../../../../node/peer/process-protocol/host.ts'
 import { ApplicationExtension } from '../../../../node/platform/applications/daemon/application-extension.ts'
 import { FrontPages } from '../../../../node/platform/applications/daemon/front-pages.ts'
@@ -136,12 +137,13 @@ class Stage {
   /** Set if another release has replaced the files of this program. */
   replaced: string | undefined
   readonly ends: string[] = []
+  readonly closed: string[] = []
   /** The methods of the extension that the supervisor has called. */
   readonly moments: string[] = []
   /** The starts and stops of workers, or undefined if the object has none. */
   workers: string[] | undefined
 
-  constructor(directory: string, limits: { healthMs?: number; reserveBytes?: number } = {}) {
+  constructor(directory: string, options: Pick<ObjectSupervisorInit, 'healthMs' | 'reserveBytes' | 'previous'> = {}) {
     this.directory = directory
     const world = new SigningWorld(1, true)
     const log = new UpgradeLog(world.fleet)
@@ -195,7 +197,7 @@ class Stage {
       ask: () => Promise.reject(new Error('no schedules here')),
       probe: async () => undefined,
       endSurvivors: async () => 0,
-      close: async () => undefined
+      close: async () => void this.closed.push('host')
     }
     const site: ObjectSite = {
       host,
@@ -210,7 +212,7 @@ class Stage {
     }
     this.hosting = new ObjectSupervisor({
       ...site,
-      ...limits,
+      ...options,
       extension: recordMoments(createExtension(site), this.moments),
       isServedElsewhere: () => this.others,
       mustEnd: (reason) => this.ends.push(reason),
@@ -500,6 +502,13 @@ describe('the object supervisor', () => {
     while (process!.probes < 10) await new Promise(setImmediate)
     assert.ok(!watched.told.some((event) => event.type === 'died'))
     await watched.hosting.close(100)
+  })
+
+  it('L25: evictions end before a shutdown kills the comparisons that they depend on', async () => {
+    const previous = { close: async () => void closing.closed.push('evictions') } as StateRetention
+    const closing: Stage = new Stage(directory, { previous })
+    await closing.hosting.close(100)
+    assert.deepEqual(closing.closed, ['evictions', 'host'])
   })
 
   it('J14: with replaced files an upgrade waits, and no version is blamed', async () => {
