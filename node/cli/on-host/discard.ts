@@ -13,8 +13,10 @@ import {
   discardState,
   type EarlierState,
   listEarlierStates,
+  namesIn,
   removeDiscarded
 } from '../../peer/daemon/objects/earlier-states.ts'
+import { readMark } from '../../peer/daemon/objects/replaced-states.ts'
 import { readStoredPeer, type StoredPeer } from '../../peer/store/stored-peer.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { checkDirectory } from './rehearsal-commands.ts'
@@ -73,10 +75,23 @@ const SOLE_COPIES = {
 async function deleteStates(data: string, object: string, kinds: readonly Kind[], otherwise: string): Promise<Answer> {
   const states = listEarlierStates(resolve(data), object).filter(({ kind }) => kinds.includes(kind))
   for (const state of states) discardState(state)
-  if (states.length > 0) await removeDiscarded(resolve(data), () => true, object)
+  // An earlier run may have been interrupted after the states had lost their names.
+  await removeDiscarded(resolve(data), () => true, object)
   const deleted = states.map(({ version, path }): Deleted => ({ object, version, path }))
   const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)
   return { json: { deleted }, text: lines.join('\n') || otherwise }
+}
+
+/** Only the peer may take a replaced state from its place, because only the peer knows whether a process still uses it. */
+function describeUnmoved(data: string, { objects }: StoredPeer, object: string): string[] {
+  const current = objects.find((one) => one.object === object)?.current?.attempt ?? 0
+  const directory = resolve(data, 'objects', object)
+  return namesIn(directory)
+    .filter((name) => Number(name) < current && readMark(join(directory, name)) !== undefined)
+    .map(
+      (name) =>
+        `${join(directory, name)} stays, because the peer has yet to move it among the earlier states; run this command again once the running peer has done that`
+    )
 }
 
 export async function discardSoleCopies(
@@ -110,6 +125,6 @@ export async function discard(data: string, object: string): Promise<Answer> {
     ),
     ...(stored instanceof Refusal
       ? [`it is unknown whether ${object} has been removed, because ${stored.problem}`]
-      : [])
+      : describeUnmoved(data, stored, object))
   ])
 }

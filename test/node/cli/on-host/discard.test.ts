@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { discard, discardSoleCopies } from '../../../../node/cli/on-host/discard.ts'
+import { markReplaced } from '../../../../node/peer/daemon/objects/replaced-states.ts'
+import { openStore } from '../../../../node/peer/store/store.ts'
 
 const KEPT = 'version-1-until-2000000000.kept'
 const GIVEN_UP = 'version-2-given-up-1900000000'
@@ -27,6 +29,25 @@ describe('discard', () => {
   it('L31: deletes nothing else with --given-up', async () => {
     await discardSoleCopies(data, 'Shop', ['given up'])
     assert.deepEqual(listLeft(), [KEPT, SEEN])
+  })
+
+  it('L25: finishes a deletion that was interrupted', async () => {
+    renameSync(join(data, 'previous', 'Shop', KEPT), join(data, 'previous', 'Shop', 'discarded-version-1'))
+    await discard(data, 'Shop')
+    assert.deepEqual(listLeft(), [GIVEN_UP, SEEN])
+  })
+
+  it('L25: names a replaced state that the peer has not moved yet, but not the current one', async () => {
+    rmSync(join(data, 'peer.sqlite'))
+    const store = openStore(data)
+    const shop = { object: 'Shop', current: { version: 2, entry: 'e', attempt: 3 }, phase: { name: 'idle' } }
+    store.commit({ put: [['object/Shop', shop]], delete: [] })
+    store.close()
+    for (const attempt of ['2', '3']) {
+      mkdirSync(join(data, 'objects', 'Shop', attempt), { recursive: true })
+      await markReplaced(join(data, 'objects', 'Shop', attempt), 1, { by: 2, at: 0 })
+    }
+    assert.deepEqual((await discard(data, 'Shop')).text.match(/objects\/Shop\/\S+ stays/g), ['objects/Shop/2 stays'])
   })
 
   it('L22: deletes nothing else with --seen', async () => {
