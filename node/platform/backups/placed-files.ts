@@ -6,6 +6,7 @@ import { giveTree, moveDurably } from '../../base/files/directories.ts'
 import { syncNow } from '../../base/files/file-sync.ts'
 import { mirror } from '../../base/files/mirror.ts'
 import { removeTree } from '../../base/files/removed-trees.ts'
+import { PARTIAL } from '../../base/files/whole-file.ts'
 
 /** Durably creates a directory for the owner of its parent. */
 function makeMissing(directory: string): void {
@@ -24,6 +25,13 @@ export async function moveInto(from: string, to: string): Promise<void> {
   } catch (error) {
     // An operator may have moved the objects or the bundles to another disk.
     if (!hasCode(error, 'EXDEV')) throw error
-    await mirror([{ from, to }], { owner: 'original' })
+    const draft = to + PARTIAL
+    // The copy gets its name last, because an earlier state counts as complete once it has one.
+    try {
+      await mirror([{ from, to: draft }], { owner: 'original' })
+      moveDurably(draft, to)
+    } finally {
+      await removeTree(draft)
+    }
   }
 }
