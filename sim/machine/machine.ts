@@ -328,7 +328,8 @@ export class Machine implements ObservedMachine, HostContext {
       case 'compare-later': {
         // Simulated objects blank no data.
         const { object, number, request } = effect
-        if (request !== undefined) this.#completeLater({ type: 'compared-later', object, number, blankings: [] })
+        if (request !== undefined)
+          this.#completeLater({ type: 'compared-later', object, number, blankings: [], isComplete: true })
         return
       }
       case 'smoke-test': {

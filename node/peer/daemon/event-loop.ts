@@ -53,8 +53,9 @@ export interface Upcalls {
   rehearsal: [effect: Extract<Effect, { type: 'rehearsal' }>]
   /** The core starts or stops a run of `migrateOnce`. */
   migrateOnce: [effect: Extract<Effect, { type: 'migrate-once' }>]
-  /** The core starts or stops the smoke test of a release. */
+  /** The core starts or cancels the comparison after a commit. */
   compareLater: [effect: Extract<Effect, { type: 'compare-later' }>]
+  /** The core starts or stops the smoke test of a release. */
   smokeTest: [effect: Extract<Effect, { type: 'smoke-test' }>]
   /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]

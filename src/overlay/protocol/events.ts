@@ -367,8 +367,8 @@ export type Event =
       /** Replaces the result of a comparison during which another process has used the old state, and says which (Y41). */
       outdated?: string
     }
-  /** Completes a `compare-later` effect. `blankings` is absent if the comparison could not run. */
-  | { type: 'compared-later'; object: string; number: number; blankings?: readonly Blanking[] | undefined }
+  /** Completes a `compare-later` effect. It is not complete if some or all of the data has not been read. */
+  | { type: 'compared-later'; object: string; number: number; blankings: readonly Blanking[]; isComplete: boolean }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
   /** The run of a `smoke-test` effect has ended. It is `interrupted` if the peer has ended it, or could not admit it. */

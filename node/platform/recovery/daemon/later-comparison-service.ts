@@ -3,7 +3,7 @@ import { dirname } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
-import type { Blanking, LaterComparison } from '../../../../src/overlay/protocol/later-comparison.ts'
+import type { LaterComparison } from '../../../../src/overlay/protocol/later-comparison.ts'
 import { DEFAULT_REHEARSAL_LIMIT_MS } from '../../../../src/upgrade/bundle-facts.ts'
 import { type EarlierState, listEarlierStates, namesIn } from '../../../peer/daemon/objects/earlier-states.ts'
 import { labelOf } from '../../../peer/status/applications/recovery-report.ts'
@@ -21,7 +21,10 @@ const POLL_MS = 200
 type Requested = Extract<Effect, { type: 'compare-later' }>
 type Request = NonNullable<Requested['request']>
 type ComparingPeer = LaterPeer & Pick<RehearsingPeer, 'post'> & { annex: { publishChanges(): void } }
+type Seen = Pick<LaterOutcome, 'blankings' | 'isComplete'>
 type Replaced = Pick<LaterComparison, 'from' | 'version'>
+
+const NOTHING: Seen = { blankings: [], isComplete: false }
 
 const isReplacedIn = (state: EarlierState, { from, version }: Replaced): boolean =>
   state.kind === 'replaced' && state.version === from && state.replacedBy === version
@@ -54,37 +57,37 @@ export class LaterComparisonService {
     const cancelled = new AbortController()
     this.#pending.set(number, cancelled)
     this.#queue = this.#queue.then(async () => {
-      const blankings = await this.#compare(object, request, cancelled.signal)
+      const seen = await this.#compare(object, request, cancelled.signal)
       this.#pending.delete(number)
       if (cancelled.signal.aborted) return
-      this.#peer.post({ type: 'compared-later', object, number, blankings })
+      this.#peer.post({ type: 'compared-later', object, number, ...seen })
       // The core takes the event in the next turn. Its halt should not spread without the problem that explains it.
       await setImmediate()
       if (!this.#isClosed) this.#peer.annex.publishChanges()
     })
   }
 
-  /** Never rejects, and resolves with undefined if the comparison could not run. */
-  async #compare(object: string, request: Request, cancelled: AbortSignal): Promise<Blanking[] | undefined> {
+  /** Never rejects. */
+  async #compare(object: string, request: Request, cancelled: AbortSignal): Promise<Seen> {
     const { core, logs } = this.#peer
     const { version } = core.log.get(request.entry)!
     const common = { object, version, compared: `its data with that of version ${request.from}`, ignored: [] }
     try {
       const outcome = await this.#survey(object, { ...request, version }, cancelled)
-      const { blankings = [], findings = [], skipped = [] } = outcome ?? {}
+      const { blankings = [], findings = [], skipped = [], isComplete = false } = outcome ?? {}
       const blanked = blankings.map(({ text }) => text)
       const message =
         outcome === undefined ? 'the data needs no further comparison' : 'the data has been compared again'
       logs.objects.info({ object, version, blanked, differences: findings.length }, message)
       await this.#offer({ ...common, findings, skipped, failures: [] })
-      return blankings
+      return { blankings, isComplete }
     } catch (error) {
-      if (cancelled.aborted) return undefined
+      if (cancelled.aborted) return NOTHING
       // The error may quote a row.
       logs.objects.warn({ object, version }, 'the data could not be compared again; "upstart findings" shows why')
       const failures = [{ step: 'the later comparison', reason: errorMessage(error), output: [] }]
       await this.#offer({ ...common, compared: 'nothing after the commit', findings: [], skipped: [], failures })
-      return undefined
+      return NOTHING
     }
   }
 
@@ -109,7 +112,8 @@ export class LaterComparisonService {
     const { surveyLater } = await import('./later-survey.ts')
     const at = Date.now()
     const outcome = await surveyLater(this.#peer, { earlier, settings, excused, intactAt, signal })
-    if (outcome?.findings.length === 0 && intactAt !== undefined) intact.set(object, { attempt: current.attempt, at })
+    const isIntact = outcome?.isComplete === true && outcome.findings.length === 0
+    if (isIntact && intactAt !== undefined) intact.set(object, { attempt: current.attempt, at })
     return outcome
   }
 

@@ -43,7 +43,7 @@ export interface LaterOrder {
   signal: AbortSignal
 }
 
-export interface LaterOutcome extends Pick<RehearsalDetails, 'findings' | 'skipped'> {
+export interface LaterOutcome extends Pick<RehearsalDetails, 'findings' | 'skipped'>, Pick<Survey, 'isComplete'> {
   blankings: Blanking[]
 }
 
@@ -108,7 +108,7 @@ function judge(lack: Lack, counts: BlankCounts, { handWritten }: Survey, order: 
 async function report(
   { core, loop }: LaterPeer,
   order: LaterOrder,
-  { lacks, skipped }: Survey,
+  { lacks, skipped, isComplete }: Survey,
   suspects: ReadonlyMap<Lack, Finding>
 ): Promise<LaterOutcome> {
   const { object } = order.earlier
@@ -117,7 +117,7 @@ async function report(
   // An example quotes a row, which may hold a secret.
   const mask = openMask({ files: code.needs?.files ?? [] }, readDescription(code.module)?.program?.environment?.file)
   const masked = await withPublicNames([...suspects.values()], [dirname(code.module)])
-  const outcome: LaterOutcome = { blankings: [], findings: [], skipped }
+  const outcome: LaterOutcome = { blankings: [], findings: [], skipped, isComplete }
   for (const [at, [lack, finding]] of [...suspects].entries()) {
     const shown = masked[at]!
     const item = itemOf(lack)

@@ -220,10 +220,10 @@ export class LaterComparisons {
     watch.pending = undefined
   }
 
-  onCompared(hosted: TestedObject, { number, blankings }: EventOf<'compared-later'>, now: number): void {
+  onCompared(hosted: TestedObject, event: EventOf<'compared-later'>, now: number): void {
     const { state } = hosted
     const watch = this.#watches.get(state.object)
-    if (watch?.pending?.number !== number) return
+    if (watch?.pending?.number !== event.number) return
     const { entry, startedAt } = watch.pending
     watch.pending = undefined
     watch.compared.add(entry)
@@ -233,16 +233,18 @@ export class LaterComparisons {
       comparedAttempt: isAfterMinute ? watch.attempt : one.comparedAttempt,
       soakEndsAt:
         startedAt + shortened(SLACK_MS) >= this.#findSoakEnd(state, one, watch, now) ? undefined : one.soakEndsAt,
-      // A comparison that could not run has seen nothing.
-      findings: blankings === undefined ? one.findings : this.#merge(state, one, blankings)
+      findings: this.#merge(state, one, event)
     })
     const laterComparisons = state.laterComparisons?.map((one) => (one.entry === entry ? update(one) : one))
     hosted.persistState({ ...state, laterComparisons })
   }
 
-  #merge(state: ObjectState, comparison: LaterComparison, blankings: readonly Blanking[]): StoredBlanking[] {
+  #merge(state: ObjectState, comparison: LaterComparison, event: EventOf<'compared-later'>): StoredBlanking[] {
+    const { blankings, isComplete } = event
     const isBlank = ({ item }: Blanking): boolean => blankings.some((one) => one.item === item)
-    const known = comparison.findings.map((one) => ({ ...one, isRepaired: !isBlank(one) }))
+    // Values that were not read are not known to be back. The end of the problem would let a short disk evict their only copy.
+    const isRepaired = (one: StoredBlanking): boolean => !isBlank(one) && (isComplete || one.isRepaired)
+    const known = comparison.findings.map((one) => ({ ...one, isRepaired: isRepaired(one) }))
     // Days of ordinary use may lie between the earlier state and a recovery, so only the first comparisons raise an alarm.
     if (!isFirst(comparison)) return known
     const blamed = state.laterComparisons!.filter(({ version }) => version >= comparison.version)

@@ -27,6 +27,7 @@ class Shelves extends ServiceHosts {
   readonly compared: string[] = []
   wish: RehearsalWish | undefined = { peers: undefined, limitMs: MINUTE_MS, hasForm: false }
   changed: string[] = []
+  isComplete = true
   entry: Entry
   readonly #responses: [string, Event][] = []
 
@@ -48,11 +49,9 @@ class Shelves extends ServiceHosts {
     if (effect.type !== 'compare-later' || effect.request === undefined) return
     const found = this.blanked[host]
     this.compared.push(`${host} ${effect.request.from}`)
-    if (found !== undefined)
-      this.#responses.push([
-        host,
-        { type: 'compared-later', object, number: effect.number, blankings: found ?? undefined }
-      ])
+    if (found === undefined) return
+    const seen = { blankings: found ?? [], isComplete: found !== null && this.isComplete }
+    this.#responses.push([host, { type: 'compared-later', object, number: effect.number, ...seen }])
   }
 
   pass(ms: number): this {
@@ -202,6 +201,13 @@ describe('L58: a blanked column', () => {
   it('stays a problem if the next comparison cannot run', () => {
     const shelves = new Shelves().blank()
     shelves.blanked[CANARY] = null
+    assert.deepEqual(shelves.restart(CANARY).problems(), [2])
+  })
+
+  it('is found by a comparison that cannot read all of the data, but is not ended by one', () => {
+    const shelves = new Shelves()
+    shelves.isComplete = false
+    shelves.blank().blanked[CANARY] = []
     assert.deepEqual(shelves.restart(CANARY).problems(), [2])
   })
 
