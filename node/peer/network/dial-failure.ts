@@ -60,8 +60,11 @@ const CODES: Readonly<Record<string, DialCause>> = {
   EAI_AGAIN: 'unknown-name'
 }
 
-/** Matches libp2p's message for an unexpected peer key, which has no error code. */
-const OTHER_KEY = /identity key (\w+) does not match/
+/**
+ * Matches the message of Noise for an unexpected peer, which has no error code. `@libp2p/noise` says "peer id". A program that lends
+ * us its node may still use `@chainsafe/libp2p-noise`, which says "identity key".
+ */
+const OTHER_KEY = /(?:peer id|identity key) (\w+) does not match/
 
 /** Formats a multiaddr for display, for example '10.0.0.3 port 4001'. */
 export function hostAndPort(address: string): string {
