@@ -37,6 +37,7 @@ const ELSEWHERE = [
   'backup',
   'restore',
   'rescue',
+  'recover',
   'undo',
   'deploy',
   'secrets',
