@@ -88,7 +88,6 @@ describe('the package, installed as a file', function () {
     assert.deepEqual([start('agent/main').status, start('agent/main').stderr], [0, ''])
     const listed = `console.log(Object.keys(await import('${pathOf('library/program/host-variables')}')))`
     assert.match(run(process.execPath, ['--input-type=module', '--eval', listed]), /hostVariables/)
-    assert.ok(existsSync(pathOf('patching/patch-files')))
     // The timer would patch this machine, so its path is only resolved.
     const timer = pathOf('cli/local/patch-timer-main')
     const [, target] = /'(.+)'/.exec(readFileSync(timer, 'utf8'))!

@@ -11,7 +11,7 @@ describe('the paths that hosts know', () => {
     const text = files.map(({ parentPath, name }) => readFileSync(join(parentPath, name), 'utf8')).join('\n')
     const named = [...text.matchAll(/dist\/node\/([\w/-]+)\.js/g)].map(([, path]) => path)
     assert.equal(named.length, text.match(/\/[\w-]+\.js\b/g)!.length, 'a script names a module by another prefix')
-    assert.deepEqual([...new Set([...named, 'patching/patch-files'])].sort(), Object.keys(RELEASED_PATHS).sort())
+    assert.deepEqual([...new Set(named)].sort(), Object.keys(RELEASED_PATHS).sort())
   })
 
   it('each lead to a module', () => {

@@ -45,7 +45,7 @@ describe('Z3: requests to a peer', () => {
     assert.deepEqual(orders, ['release', 'look'])
   })
 
-  it('an open listener has an empty obstacle only in the file, where earlier releases expect it', async () => {
+  it('an open listener has no obstacle, even if a peer of 0.12.0 sends an empty one', async () => {
     const listeners = [
       { value: 'open', obstacle: undefined },
       { value: 'closed', obstacle: 'its port is taken' }
@@ -54,7 +54,11 @@ describe('Z3: requests to a peer', () => {
     await answerRequest(data, 'Notes', async () => ({ ...view(''), listeners }))
     assert.deepEqual((await asked).listeners, listeners)
     const sent = JSON.parse(readFileSync(join(directoryOf(data, 'Notes'), 'answer.json'), 'utf8'))
-    assert.deepEqual(sent.view.listeners, [{ value: 'open', obstacle: '' }, listeners[1]])
+    assert.deepEqual(sent.view.listeners, [{ value: 'open' }, listeners[1]])
+    const askedOld = askPeer(data, 'Notes', { order: 'look' })
+    const old = [{ value: 'open', obstacle: '' }, listeners[1]!]
+    await answerRequest(data, 'Notes', async () => ({ ...view(''), listeners: old }))
+    assert.deepEqual((await askedOld).listeners, listeners)
   })
 
   it('a peer that is stopping leaves the request to its next process', async () => {
