@@ -41,8 +41,10 @@ export function withObstacles(answer: Answer, found: readonly Obstacle[]): Answe
   if (found.length === 0) return answer
   const obstacles = found.map((one) => ({ ...one, fix: formatRemedy(one.remedy) }))
   const lines = obstacles.map(({ text, fix }) => `${text}; ${fix}`)
+  // The reference of `inject` promises programs that `notes` lists the obstacles too.
+  const notes = [...((answer.json['notes'] as string[] | undefined) ?? []), ...lines]
   const text = [answer.text, ...lines.map((line) => `warning: ${line}`)].join('\n')
-  return { ...answer, json: { ...answer.json, obstacles }, text }
+  return { ...answer, json: { ...answer.json, notes, obstacles }, text }
 }
 
 /** A private fleet accepts signed documents from anyone, but shows its status only to ticket holders. */

@@ -129,17 +129,14 @@ describe('upstart', function () {
       pauses: [],
       rosters: [{ group: 'g', number: 4, members: MEMBERS, disputed: false, excluded: [] }]
     }
-    assert.equal((await inject()).obstacles, undefined)
+    assert.equal((await inject()).notes, undefined)
     fleet.status = {
       ...fleet.status,
       peers: status.peers.map((one, index) => (index === 0 ? one : { ...one, group: null }))
     }
-    const { obstacles, notes } = await inject()
-    assert.match(obstacles[0].text, /blocks …\w{8}\b/)
-    assert.match(obstacles[0].fix, /--group/)
-    assert.equal(notes, undefined)
+    assert.match((await inject()).notes[0], /blocks …\w{8}\b.*--group/)
     fleet.status = { ...fleet.status, rosters: [], peers: status.peers.map((one) => ({ ...one, group: null })) }
-    assert.equal((await inject()).obstacles, undefined)
+    assert.equal((await inject()).notes, undefined)
     fleet.status = status
   })
 
