@@ -3,7 +3,6 @@ import { fsync, fsyncSync, lstatSync, statfsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { bytePath } from './byte-paths.ts'
-import { fileCalls } from './file-calls.ts'
 import { openReadable, walk, withPlace } from './held-directory.ts'
 
 /** The `statfs` types of ext4, XFS and btrfs. On these, `syncfs` is reliable, and every change of a file updates its change time. */
@@ -19,7 +18,8 @@ const syncLater = promisify(fsync)
 
 /** Syncs the whole file system that a path is on. @returns false if that is not possible, in which case the caller must sync each file */
 export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> {
-  const calls = fileCalls()
+  // Every hosted process loads this module, and most of them sync only single files.
+  const calls = (await import('./file-calls.ts')).fileCalls()
   if (calls === undefined || !LOCAL_SYSTEMS.has(statfsSync(path).type)) return false
   using file = openReadable(path, true)
   return await calls.syncFileSystem(file.descriptor)
