@@ -1,8 +1,6 @@
 /** The fields of the directives with which an operator gets data back from a host's earlier state (SPEC L57). */
 import { z } from 'zod'
 import { countSchema, nameSchema, peerIdSchema, versionSchema } from '../names.ts'
-import type { ClassUpgrade } from '../upgrade/manifest.ts'
-import { decodeVersion } from '../upgrade/version-facts.ts'
 
 export const MAX_ITEMS = 32
 
@@ -54,17 +52,3 @@ export const downloadOrderSchema = z.strictObject({
 })
 
 export type DownloadOrder = z.infer<typeof downloadOrderSchema>
-
-/** Says why no data can be put back into one host of a version, and what works instead. */
-export function explainUnrecoverable(upgrade: ClassUpgrade): { problem: string; fix: string } | undefined {
-  if (decodeVersion(upgrade).server !== undefined)
-    return {
-      problem: `${upgrade.to} is a server, whose data only the server itself may change`,
-      fix: "restore a backup on a spare host, and copy the data with the server's own tools"
-    }
-  if (!Object.hasOwn(upgrade.interface.methods, 'replicaVote')) return undefined
-  return {
-    problem: `${upgrade.to} is replicated, so a change on one member would bypass its group`,
-    fix: 'download the earlier entries with --out DIRECTORY, and write them back through the methods of the class'
-  }
-}

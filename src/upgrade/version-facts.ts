@@ -197,3 +197,17 @@ export function findApplicationRole([only, ...others]: readonly ClassUpgrade[]):
   if (!isApplication(kind)) return undefined
   return kind === 'rollback' ? 'rollback' : 'release'
 }
+
+/** Says why no data can be put back into one host of a version, and what works instead. */
+export function explainUnrecoverable(upgrade: ClassUpgrade): { problem: string; fix: string } | undefined {
+  if (decodeVersion(upgrade).server !== undefined)
+    return {
+      problem: `${upgrade.to} is a server, whose data only the server itself may change`,
+      fix: "restore a backup on a spare host, and copy the data with the server's own tools"
+    }
+  if (!Object.hasOwn(upgrade.interface.methods, 'replicaVote')) return undefined
+  return {
+    problem: `${upgrade.to} is replicated, so a change on one member would bypass its group`,
+    fix: 'download the earlier entries with --out DIRECTORY, and write them back through the methods of the class'
+  }
+}

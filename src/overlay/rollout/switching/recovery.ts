@@ -1,6 +1,7 @@
 /** Carries out an operator's order to put data of an earlier state back into the present one (SPEC L57). */
 
-import { explainUnrecoverable, type RecoveryOrder } from '../../../statements/recovery-order.ts'
+import type { RecoveryOrder } from '../../../statements/recovery-order.ts'
+import { explainUnrecoverable } from '../../../upgrade/version-facts.ts'
 import type { Done, HostCommand } from '../../protocol/events.ts'
 import { MOST_INTERRUPTIONS, type RecoveryResult } from '../../protocol/lifecycle.ts'
 import type { UpgradeOwner } from './upgrade.ts'
