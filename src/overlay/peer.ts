@@ -96,8 +96,6 @@ export class Peer {
         return
       case 'message':
         return this.#onMessage(event)
-      case 'receiving':
-        return this.#pieces.onReceiving(event.peer, this.#now, event.begun)
       case 'connected':
       case 'disconnected':
       case 'connect-failed':
@@ -117,6 +115,7 @@ export class Peer {
         return this.#components.retention.keepForStates(event.states)
       case 'gateway-types':
         return this.#components.retention.keepForGateways(event.entries)
+      case 'receiving':
       case 'piece-sent':
       case 'piece-stored':
       case 'pieces-reused':
@@ -347,9 +346,13 @@ export class Peer {
   }
 
   #onBundleEvent(
-    event: EventOf<'piece-sent' | 'piece-stored' | 'pieces-reused' | 'piece-lost' | 'unpacked' | 'make-room'>
+    event: EventOf<
+      'receiving' | 'piece-sent' | 'piece-stored' | 'pieces-reused' | 'piece-lost' | 'unpacked' | 'make-room'
+    >
   ): void {
     switch (event.type) {
+      case 'receiving':
+        return this.#pieces.onReceiving(event.peer, this.#now, event.begun)
       case 'piece-sent':
         return this.#pieces.onSent(event, this.#now)
       case 'piece-stored':
