@@ -367,6 +367,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner,
 
   #endSwitch(): void {
     this.#becomeIdle()
+    this.#clean()
+  }
+
+  #clean(): void {
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
   }
 
@@ -389,7 +393,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner,
   onRecovered(served: Done, now: number): void {
     if (this.service === 'stopped' && served.ok) this.#serving(now)
     else if (this.service === 'stopped') this.#onFailed(served, now)
-    this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
+    this.#clean()
   }
 
   // ---- planned stops
