@@ -14,6 +14,8 @@ export const selectionSchema = z.strictObject({
   overwrite: z.boolean().optional(),
   /** A later state. Whatever has changed since then is a later write, and stays. */
   unchangedSince: stateNameSchema.optional(),
+  /** The version whose migration has done the damage. What it makes of a copy takes the place of `unchangedSince`. */
+  damagedBy: versionSchema.optional(),
   /** Whether the last numbered rows or items, if they differ, are the earlier ones or have only taken their ids. */
   ids: z.enum(['same', 'reused']).optional(),
   /** The earlier name of an item, and its present one. */

@@ -49,16 +49,18 @@ export function listReturns(lacks: readonly Lack[], overwrite: boolean, isDone: 
     const { returned, edited, doubtful, forbidden, differing, reasons } = lack
     const left = (count: number, why: string): string[] =>
       count === 0 ? [] : [`left: ${countOf(lack, count)}, ${why}`]
-    const parts = [
-      ...(returned === 0 ? [] : [`${isDone ? 'put back' : 'to put back'}: ${countOf(lack, returned)}`]),
-      ...left(overwrite ? 0 : differing, 'because only --overwrite replaces what differs'),
+    const show = (examples: readonly string[]): string[] => (isDone ? [] : examples.map((one) => `  ${one}`))
+    const returns = `${isDone ? 'put back' : 'to put back'}: ${countOf(lack, returned)}`
+    const lines = [
+      ...(returned === 0 ? [] : [returns, ...show(lack.examples)]),
+      ...left(overwrite ? 0 : differing, 'because only --damaged-by or --overwrite replaces what differs'),
       ...left(edited, 'because of a later write'),
       ...left(doubtful, 'because later data may have taken the ids'),
+      ...show(lack.leftExamples),
       ...left(forbidden, `because the present does not allow them (${reasons.join('; ')})`),
       ...describeObstacle(lack)
     ]
-    const lines = [...parts, ...(isDone ? [] : lack.examples.map((one) => `  ${one}`))]
-    return parts.length === 0 ? [] : [`  ${quoted(itemOf(lack))}`, ...lines.map((one) => `    ${one}`)]
+    return lines.length === 0 ? [] : [`  ${quoted(itemOf(lack))}`, ...lines.map((one) => `    ${one}`)]
   })
 }
 

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatDuration, formatTime } from '../../../src/schedule/duration.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import type { Selection } from '../../../src/statements/recovery-order.ts'
 import { writeWhole } from '../../base/files/whole-file.ts'
@@ -28,13 +28,14 @@ const MAY_RETURN =
 /** Writes a selection as the arguments of the command. */
 function toWords(
   { states }: HostStates,
-  { state, only, overwrite, unchangedSince, ids, renamed = [], migrations }: Selection
+  { state, only, overwrite, unchangedSince, damagedBy, ids, renamed = [], migrations }: Selection
 ): string[] {
   const label = (name: string): string => labelOf(states.find((one) => one.name === name)!, states)
   return [
     ...['--from', label(state)],
     ...only.flatMap((one) => ['--only', one]),
-    ...(overwrite === true ? ['--overwrite'] : []),
+    ...(damagedBy === undefined ? [] : ['--damaged-by', String(damagedBy)]),
+    ...(overwrite === true && damagedBy === undefined ? ['--overwrite'] : []),
     ...(unchangedSince === undefined ? [] : ['--unchanged-since', label(unchangedSince)]),
     ...(ids === undefined ? [] : ['--ids', ids]),
     ...renamed.flatMap((names) => ['--renamed', names.join('=')]),
@@ -101,21 +102,18 @@ class PuttingBack {
         option('repair', 'if it was dropped', step('deploy a release that creates it again, and repeat this command')),
         ...this.again('if it has another name', {}, '--renamed', 'OLD=NEW')
       ]),
-      ...has((one) => countLeft(one) > 0, this.#download)
+      ...has((one) => countLeft(one) + one.edited > 0, this.#download)
     ]
   }
 
-  /** Warns that `--overwrite` would take later edits back, and names the state that can tell them from the damage. */
+  /** Says which later edits `--overwrite` would take back, and how to keep them. */
   warn(): string[] {
-    const { state, overwrite, unchangedSince } = this.#selection
-    const { states } = this.#described
-    if (overwrite !== true || unchangedSince !== undefined) return [MAY_RETURN]
-    const next = states[states.findIndex(({ name }) => name === state) + 1]
-    const way =
-      next === undefined
-        ? ''
-        : ` To keep those since a state that has the damage, add --unchanged-since ${labelOf(next, states)}.`
-    return [MAY_RETURN, `--overwrite also replaces the later edits of these values.${way}`]
+    const { overwrite, unchangedSince, damagedBy } = this.#selection
+    if (overwrite !== true || damagedBy !== undefined) return [MAY_RETURN]
+    const since = this.#described.states.find(({ name }) => name === unchangedSince)
+    const when = since === undefined ? 'since' : `until ${formatTime(since.stoppedAt)}, while the faulty version ran`
+    const ways = 'If a migration has done the damage, use --damaged-by VERSION instead, which keeps them.'
+    return [MAY_RETURN, `--overwrite also takes back the edits that users have made to these values ${when}. ${ways}`]
   }
 
   /** @param hash that of the order, if the recovery has taken place */
@@ -176,7 +174,7 @@ export async function putBack(
   const [unknown] = survey.unmatched
   if (unknown !== undefined)
     throw new Refusal('NoKeptData', `that state of ${object} has no item ${quoted(unknown)}`, {
-      fix: advise('inspect', 'to see its items, run', host.commandWith(...putting.from))
+      fix: advise('inspect', 'to see the items of each state, run', host.commandWith())
     })
   if (lacks.every(({ returned }) => returned === 0))
     return withNotes(putting.conclude(survey, `there is nothing to put back into ${object} on ${name}`), skipped)
@@ -184,7 +182,7 @@ export async function putBack(
   for (const line of [`${object} on ${name}:`, ...preview, ...skipped, ...putting.warn()]) printMessage(terminal, line)
   if (yes !== true && (await askYesOrNo(terminal, 'Put this back? Clients wait as they do for a release.')) !== true)
     throw new UsageRefusal('NotConfirmed', 'nothing was put back, because that was not confirmed', {
-      fix: putting.again('to put it back', {}, '--yes')
+      fix: [...putting.again('to put it back', {}, '--yes'), ...putting.adviseOn(lacks)]
     })
   const { at, incarnation, version } = await host.describe()
   if (version !== described.version)

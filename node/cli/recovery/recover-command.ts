@@ -1,7 +1,7 @@
 /** Defines `recover` (SPEC L57). Its implementation is loaded only when it runs. */
 import { Option } from 'commander'
 import { defineCommand } from '../command.ts'
-import { collect, waitOption, withFleet, withSigning } from '../options.ts'
+import { collect, waitOption, wholeNumber, withFleet, withSigning } from '../options.ts'
 import type { RecoverOptions } from './recover.ts'
 
 export const recoverCommand = defineCommand<RecoverOptions>({
@@ -40,8 +40,16 @@ export const recoverCommand = defineCommand<RecoverOptions>({
         "put back this table, key prefix, file or directory, or only a column or field of it, as in 'notes text' (repeatable)",
         collect
       )
-      .option('--overwrite', 'also replace values and files that differ')
-      .option('--unchanged-since <state>', 'leave whatever has changed since this later state, which has the damage')
+      .addOption(
+        new Option(
+          '--damaged-by <version>',
+          "also replace what this version's migration has changed, unless it was edited since"
+        )
+          .argParser(wholeNumber)
+          .conflicts(['overwrite', 'unchangedSince'])
+      )
+      .option('--overwrite', 'also replace values and files that differ, including their later edits')
+      .option('--unchanged-since <state>', 'leave whatever has changed since this later state was replaced')
       .addOption(
         new Option(
           '--ids <answer>',
@@ -56,7 +64,7 @@ export const recoverCommand = defineCommand<RecoverOptions>({
       .addOption(
         new Option(
           '--migrations <which>',
-          'for a class, the migrations in between through which the earlier data passes (default: forms)'
+          'for a class, the migrations in between through which the earlier data passes; needed if one is hand-written'
         ).choices(['all', 'forms', 'none'])
       )
       .option('--out <directory>', 'download the earlier state into this new directory instead')

@@ -21,7 +21,7 @@ import { chooseHost, type KeptState, RecoveryHost } from './recovery-host.ts'
 export interface RecoverOptions
   extends ConnectionOptions,
     SigningOptions,
-    Pick<Selection, 'overwrite' | 'ids' | 'migrations' | 'unchangedSince'> {
+    Pick<Selection, 'overwrite' | 'ids' | 'migrations' | 'unchangedSince' | 'damagedBy'> {
   host?: string
   from?: string
   only?: string[]
@@ -50,7 +50,7 @@ export async function recover(invocation: Invocation, service: string, options: 
   })
 }
 
-function checkOptions({ from, only, out, overwrite, unchangedSince, ids }: RecoverOptions): void {
+function checkOptions({ from, only, out, overwrite, unchangedSince, damagedBy, ids }: RecoverOptions): void {
   const need = (flag: string, other: string): never => {
     throw new Refusal('Usage', `${flag} needs ${other}`, {
       fix: `run the command without ${flag} to see the states and their items`
@@ -62,6 +62,7 @@ function checkOptions({ from, only, out, overwrite, unchangedSince, ids }: Recov
   for (const [flag, value] of Object.entries({
     '--overwrite': overwrite,
     '--unchanged-since': unchangedSince,
+    '--damaged-by': damagedBy,
     '--ids': ids
   }))
     if (value !== undefined && only === undefined) need(flag, '--only')
@@ -111,15 +112,25 @@ function checkOutside({ object }: RecoveryHost, { outside }: HostStates, only: r
 }
 
 /** @throws Refusal Usage */
-function select(host: RecoveryHost, { states }: HostStates, state: KeptState, options: RecoverOptions): Selection {
-  const { only = [], overwrite, ids, migrations } = options
+function select(
+  host: RecoveryHost,
+  { states, version }: HostStates,
+  state: KeptState,
+  options: RecoverOptions
+): Selection {
+  const { only = [], damagedBy, ids, migrations } = options
+  const overwrite = damagedBy === undefined ? options.overwrite : true
+  if (damagedBy !== undefined && (damagedBy <= state.version || damagedBy > version))
+    throw new Refusal('Usage', `version ${damagedBy} does not lie between that state and the present`, {
+      fix: 'name the intact state with --from, and a later version with --damaged-by'
+    })
   const since =
     options.unchangedSince === undefined
       ? undefined
       : host.findState('--unchanged-since', options.unchangedSince, states)
   if (since !== undefined && states.indexOf(since) <= states.indexOf(state))
     throw new Refusal('Usage', 'the state of --unchanged-since is not later than that of --from', {
-      fix: 'name the intact state with --from, and the first damaged one with --unchanged-since'
+      fix: 'name the intact state with --from, and a damaged one with --unchanged-since'
     })
   const renamed = options.renamed?.map((one) => {
     const [, old, present] = /^([^=]+)=(.+)$/s.exec(one) ?? []
@@ -128,7 +139,16 @@ function select(host: RecoveryHost, { states }: HostStates, state: KeptState, op
     // The new name of a column may repeat its table.
     return [old, present!.replace(/^(\S+) /, (word, table) => (old.startsWith(`${table} `) ? '' : word))]
   })
-  const fields = { state: state.name, only, overwrite, ids, migrations, renamed, unchangedSince: since?.name }
+  const fields = {
+    state: state.name,
+    only,
+    overwrite,
+    damagedBy,
+    ids,
+    migrations,
+    renamed,
+    unchangedSince: since?.name
+  }
   const parsed = selectionSchema.safeParse(
     Object.fromEntries(Object.entries(fields).filter(([, one]) => one !== undefined))
   )

@@ -16,6 +16,8 @@ const lackSchema = z.object({
   blanked: count,
   differing: count,
   examples: z.array(z.string()),
+  /** With a selection, the examples of what stays are apart. */
+  leftExamples: z.array(z.string()),
   /** Why nothing of this item can be put back. */
   obstacle: z.string().optional(),
   /** How many a recovery puts back. The next three count those that it leaves although they are selected. */

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { addAbortListener } from 'node:events'
+import { statSync } from 'node:fs'
 import { extname, join } from 'node:path'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
@@ -10,6 +11,7 @@ import { listStops } from '../../../../src/upgrade/application/skipping.ts'
 import { decodeVersion, isApplication } from '../../../../src/upgrade/version-facts.ts'
 import { makeDirectories } from '../../../base/files/directories.ts'
 import { removeTree } from '../../../base/files/removed-trees.ts'
+import { locateSecrets } from '../../../library/program/host-variables.ts'
 import { type EarlierState, listEarlierStates } from '../../../peer/daemon/objects/earlier-states.ts'
 import type { Host, InspectingProcess } from '../../../peer/process-protocol/host.ts'
 import { transformPlan } from '../../../peer/processes/chain-plan.ts'
@@ -30,6 +32,10 @@ export type SurveyingPeer = Pick<
 > & {
   previous: { hold(path: string): Disposable }
 }
+
+type StateAt = Pick<EarlierState, 'path' | 'version'>
+/** `handWritten` has the versions whose migrations were left out. */
+type Converted = StateAt & { handWritten: number[] }
 
 /** A sandboxed process that runs `state/inspection.ts`. */
 export class StateReader implements AsyncDisposable {
@@ -103,9 +109,13 @@ export class SurveySession implements AsyncDisposable {
 
   async survey({ state, ...selection }: Selection, scratchTables?: readonly string[]): Promise<Survey> {
     const reader = await this.#reader
-    const { unchangedSince, migrations } = selection
-    const earlier = await this.#convert(state, migrations)
-    const since = unchangedSince === undefined ? undefined : await this.#convert(unchangedSince, migrations)
+    const { unchangedSince, damagedBy } = selection
+    const convert = (from: StateAt, to = this.#current.version) => this.#convert(from, to, selection)
+    const kept = findState(this.states, state)
+    const earlier = await convert(kept)
+    let since = unchangedSince === undefined ? undefined : await convert(findState(this.states, unchangedSince))
+    if (damagedBy !== undefined)
+      since = await convert(await this.#repeat(await convert(kept, damagedBy - 1), damagedBy))
     this.#snapshot ??= this.#takeSnapshot(reader)
     const states = { earlier: earlier.path, since: since?.path, present: this.#present, snapshot: await this.#snapshot }
     const space = { work: this.#work, reserveBytes: neededBytes(0) }
@@ -187,34 +197,51 @@ export class SurveySession implements AsyncDisposable {
   }
 
   /** Takes a copy of a class's state the way that a host would go which still ran its version. That passes by replaced versions. */
-  async #convert(name: string, migrations: Selection['migrations']): Promise<{ path: string; handWritten: number[] }> {
+  async #convert(from: StateAt, last: number, { migrations, damagedBy }: Omit<Selection, 'state'>): Promise<Converted> {
     const object = this.#object
     const schema = this.#peer.core.log.schemaOf(this.#current.entry)
-    let { path, version } = findState(this.states, name)
+    let { path, version } = from
     if (migrations === 'none' || isApplication(decodeVersion(schema.at(object, this.#current.version)!.upgrade).kind))
-      return { path, handWritten: [] }
+      return { path, version, handWritten: [] }
     const entry = schema.at(object, version)?.entry.hash
     // The state belongs to a version that has failed here, and nothing leads from it to the running one.
-    if (entry === undefined) return { path, handWritten: [version] }
+    if (entry === undefined) return { path, version, handWritten: [version] }
     const handWritten: number[] = []
-    const original = path
-    for (const { version: to } of listStops(schema, object, { version, entry }, this.#current.version)) {
-      const next = await this.#migrate(path, version, to, migrations === 'all').catch((cause: unknown) => {
-        throw new Refusal('NoKeptData', `its data cannot be converted to version ${to}: ${errorMessage(cause)}`, {
-          fix: 'take it as it is with --migrations none, or download it with --out DIRECTORY',
-          cause
-        })
-      })
-      if (next === undefined) handWritten.push(to)
-      if (![original, next ?? path].includes(path)) await removeTree(path)
+    for (const { version: to } of listStops(schema, object, { version, entry }, last)) {
+      const isFaulty = to === damagedBy
+      const next = await this.#migrate({ path, version }, to, migrations === 'all' && !isFaulty).catch(
+        (cause: unknown) => {
+          throw new Refusal('NoKeptData', `its data cannot be converted to version ${to}: ${errorMessage(cause)}`, {
+            fix: 'take it as it is with --migrations none, or download it with --out DIRECTORY',
+            cause
+          })
+        }
+      )
+      if (next === undefined && !isFaulty) handWritten.push(to)
+      if (![from.path, next ?? path].includes(path)) await removeTree(path)
       path = next ?? path
       version = to
     }
-    return { path, handWritten }
+    return { path, version, handWritten }
+  }
+
+  /** Does the damage again, to a copy. Whatever differs from the result has been written later. */
+  async #repeat(from: StateAt, version: number): Promise<StateAt> {
+    const path = await this.#migrate(from, version, true).catch((cause: unknown) => {
+      throw new Refusal(
+        'NoKeptData',
+        `the migration of version ${version} cannot be repeated: ${errorMessage(cause)}`,
+        {
+          fix: 'use --overwrite instead of --damaged-by, or download the earlier data with --out DIRECTORY',
+          cause
+        }
+      )
+    })
+    return { path: path!, version }
   }
 
   /** Returns the directory of the converted state, or undefined if the migration is hand-written and not wanted. */
-  async #migrate(from: string, version: number, to: number, runsAll: boolean): Promise<string | undefined> {
+  async #migrate({ path: from, version }: StateAt, to: number, runsAll: boolean): Promise<string | undefined> {
     const { core, host, loop } = this.#peer
     const schema = core.log.schemaOf(this.#current.entry)
     const codeOf = (sha256: string): Promise<string> => loop.bundles.codeOf(sha256)
@@ -222,7 +249,10 @@ export class SurveySession implements AsyncDisposable {
     if (steps.module === null) return from
     const newDirectory = join(this.#work, randomUUID())
     // It has already had its effects on the network and on the files of the host.
-    const plan = { ...steps, needs: undefined, object: this.#object, peer: core.id, group: null }
+    const isTrial = isApplication(decodeVersion(schema.at(this.#object, to)!.upgrade).kind)
+    // An application needs its secrets, but a directory may have sockets.
+    const files = isTrial ? (steps.needs?.files ?? []).filter((one) => statSync(locateSecrets(one)).isFile()) : []
+    const plan = { ...steps, isTrial, needs: { files }, object: this.#object, peer: core.id, group: null }
     const transform = await host.warmTransform({ ...plan, oldDirectory: from, newDirectory })
     using _abort = addAbortListener(this.#signal, () => void transform.kill())
     try {

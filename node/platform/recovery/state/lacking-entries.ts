@@ -128,12 +128,14 @@ export class LackingEntries {
     )
     const listEndings = (stem: string): string[] => numbered.all(stem).map(({ key }) => String(key).slice(stem.length))
     const readRenamed: Read = (key) => readPresent(this.#lacks.findRenamed(key) ?? key)
+    // A repeated migration has no later writes, so an entry that resembles its result is the same one.
+    const readKnown = this.#lacks.selection.damagedBy === undefined ? readEarlier : readSince!
     return (earlierKey: string, decide: Decide): { key: string; value: Value } | undefined => {
       const key = this.#lacks.findRenamed(earlierKey) ?? earlierKey
       const was = readEarlier(earlierKey)
       const now = readPresent(key)
       const since = readSince === undefined ? now : readSince(key)
-      const isDoubtful = this.#isDoubtful(earlierKey, readEarlier, readRenamed, listEndings)
+      const isDoubtful = this.#isDoubtful(earlierKey, readKnown, readRenamed, listEndings)
       if (now === undefined) {
         const doubt = isDoubtful ? 'doubtful' : undefined
         const stays = since === undefined ? doubt : 'edited'

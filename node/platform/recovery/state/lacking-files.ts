@@ -2,7 +2,6 @@
  * Finds the files that a state lacks of an earlier one, and puts them back (SPEC L57). A JSON file is merged like an entry, and
  * a database that both states have is left to `lacking-rows.ts`. Any other file returns as a whole.
  */
-import { isUtf8 } from 'node:buffer'
 import { readFileSync, type Stats } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { ApplicationPaths, withoutCompanionSuffix } from '../../../../src/upgrade/application/application-paths.ts'
@@ -20,6 +19,7 @@ import type { Gap } from '../../rehearsal/report.ts'
 import { groupOf } from '../../rehearsal/responses/fields.ts'
 import { isDatabase, isFile, listData, listJournals, objectFiles } from '../../rehearsal/state/inventory.ts'
 import { isSegment } from '../../rehearsal/state/segment-files.ts'
+import { formatLike, type Json, parseJson } from './json-values.ts'
 import { type Lacks, namesOf } from './lacks.ts'
 import { type Decide, mergeValues, noting, type Place, returning } from './merged-values.ts'
 
@@ -60,21 +60,8 @@ function isAlike(one: string, other: string): boolean {
   return first.size === second.size && sha256OfFile(one) === sha256OfFile(other)
 }
 
-/** Returns undefined unless the file holds a JSON object or list. Numbers keep their digits. */
-function readJson(path: string): { value: unknown; text: string } | undefined {
-  if (!isFile(path) || statusOf(path)!.size > MAX_JSON_BYTES) return undefined
-  const bytes = readFileSync(path)
-  if (!isUtf8(bytes)) return undefined
-  const text = new TextDecoder().decode(bytes)
-  if (!/^\s*[[{]/.test(text)) return undefined
-  const keepDigits = (_: string, value: unknown, { source = '' }: { source?: string } = {}): unknown =>
-    typeof value === 'number' ? JSON.rawJSON(source) : value
-  try {
-    return { value: JSON.parse(text, keepDigits), text }
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
+function readJson(path: string): Json | undefined {
+  return isFile(path) && statusOf(path)!.size <= MAX_JSON_BYTES ? parseJson(readFileSync(path)) : undefined
 }
 
 export class LackingFiles {
@@ -181,9 +168,7 @@ export class LackingFiles {
     }
     const versions = { was: earlier.value, now: json.value, since: since === now ? json.value : readJson(since)?.value }
     const merged = mergeValues(versions, this.#lacks, placeOf(file), decide)
-    if (merged === json.value) return undefined
-    const indentation = /^[ \t]+(?=\S)/m.exec(json.text)?.[0]
-    return { text: JSON.stringify(merged, null, indentation) + json.text.slice(json.text.trimEnd().length) }
+    return merged === json.value ? undefined : { text: formatLike(json, merged) }
   }
 
   /** Returns the suffixes of the staged copies. A database needs its journals. */

@@ -8,6 +8,7 @@ import { type CountedTable, findUnread, type Inventory, isFile, objectFiles } fr
 import { isBookkeeping } from '../../rehearsal/state/loss-table.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
 import type { Pair } from './blanked-values.ts'
+import { defineFilled } from './json-values.ts'
 import type { Lacks } from './lacks.ts'
 import { listForeignKeys, returnRows } from './returning-rows.ts'
 import { countRows, namesOfTable, TablePair } from './table-pair.ts'
@@ -152,6 +153,7 @@ export class LackingRows {
 
   #open(earlier: string, present: string, location: string): DatabaseSync {
     const database = this.#openEarlier(earlier)
+    defineFilled(database)
     database.prepare('ATTACH ? AS back').run(location)
     if (this.#since === undefined) return database
     const since = join(objectFiles(this.#since), present)

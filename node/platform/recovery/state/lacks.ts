@@ -100,15 +100,21 @@ export class Lacks {
     return this.#byItem.getOrInsertComputed(keyOf(named), () => ({
       ...named,
       ...{ of: 0, missing: 0, blanked: 0, differing: 0, returned: 0, edited: 0, doubtful: 0, forbidden: 0 },
-      ...{ examples: [], reasons: [] }
+      ...{ examples: [], leftExamples: [], reasons: [] }
     }))
+  }
+
+  /** A preview must not mix what returns with what stays. */
+  examplesOf(lack: Lack, isLeft: boolean): string[] {
+    return isLeft && this.#patterns.length > 0 ? lack.leftExamples : lack.examples
   }
 
   /** Counts one difference, and returns whether it is to be put back. */
   note(item: Item, kind: Kind, stays: Stays, example: () => string): boolean {
     const lack = this.of(item)
     lack[kind] += 1
-    if (lack.examples.length < MAX_EXAMPLES) lack.examples.push(example())
+    const examples = this.examplesOf(lack, stays !== undefined || !this.takes(kind))
+    if (examples.length < MAX_EXAMPLES) examples.push(example())
     if (!this.takes(kind)) return false
     if (stays !== undefined) lack[stays] += 1
     return stays === undefined

@@ -38,7 +38,12 @@ function indexById(list: unknown): Map<string, unknown> | undefined {
 }
 
 /** Returns the present value itself if nothing is taken. */
-export function mergeValues(versions: Versions, lacks: Lacks, { names }: Place, decide: Decide): unknown {
+export function mergeValues(
+  versions: Versions,
+  lacks: Lacks,
+  { names }: Pick<Place, 'names'>,
+  decide: Decide
+): unknown {
   const choose = ({ was, now, since, isDoubtful }: Versions, path: string, kind: Kind): unknown => {
     const describe = (): string => (now === undefined ? `${show(was)} is missing` : `${show(was)} is now ${show(now)}`)
     const doubt = isDoubtful === true && lacks.selection.ids !== 'same' ? 'doubtful' : undefined

@@ -9,6 +9,7 @@ import { constants, type DatabaseSync, type StatementSync } from 'node:sqlite'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { quoted, sqliteCodeOf } from '../../../base/sqlite/sqlite.ts'
 import { isSameName } from '../../rehearsal/state/renames.ts'
+import { filled } from './json-values.ts'
 import type { Lacks } from './lacks.ts'
 import type { TablePair, Verdict } from './table-pair.ts'
 
@@ -135,7 +136,9 @@ class ReturningTable {
     const columns = verdict.returns === 'row' ? [...pair.columns.keys()] : verdict.returns
     if (columns.length === 0) return undefined
     const names = columns.map((one) => quoted(pair.columns.get(one)!))
-    const values = columns.map((one) => this.#valueOf(one))
+    const values = columns.map((one) =>
+      verdict.merged?.includes(one) ? filled(pair.was(one), pair.now(one)) : this.#valueOf(one)
+    )
     const source = `FROM ${pair.withEarlier} WHERE c.rowid = :id`
     const keys = pair.key.map((_, at) => `+k${at}`)
     // The table's own clause could replace a later row. Any other table's triggers need their own clauses.

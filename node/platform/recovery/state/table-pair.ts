@@ -12,10 +12,11 @@ import { MAX_EXAMPLES } from '../../rehearsal/findings.ts'
 import { type CountedTable, queryCounts, ROWID, rowsOf } from '../../rehearsal/state/inventory.ts'
 import { isBlank, isSameName } from '../../rehearsal/state/renames.ts'
 import type { Pair, Values } from './blanked-values.ts'
+import { filled } from './json-values.ts'
 import { type Item, type Kind, type Lacks, namesOf, type Stays } from './lacks.ts'
 
-/** A row's code is "m" if it is missing, and otherwise has a character for each field. A capital stands for a later write. */
-const KINDS: Readonly<Record<string, Kind>> = { m: 'missing', b: 'blanked', d: 'differing' }
+/** A row's code is "m" if it is missing, and otherwise has a character for each field. A capital stands for a later write, and "j" for JSON that lacks fields. */
+const KINDS: Readonly<Record<string, Kind>> = { m: 'missing', b: 'blanked', j: 'blanked', d: 'differing' }
 /** With more ranges than this, reading the whole table is as fast. */
 const MAX_RANGES = 100_000
 const BELOW_ALL = '-9e99'
@@ -26,6 +27,8 @@ export interface Verdict {
   found: { field: string | undefined; kind: Kind; stays?: Stays | 'differing' }[]
   /** The fields that are written, or `row`. */
   returns: string[] | 'row'
+  /** Those of them that hold JSON, of which only the blank fields are filled. */
+  merged?: string[]
 }
 
 /** A table is also selected with its database, and with a directory above that. */
@@ -160,7 +163,8 @@ export class TablePair {
 
   /** Fills the table `changed`. */
   findChanged(database: DatabaseSync): void {
-    const hasSince = this.#lacks.selection.unchangedSince !== undefined
+    const { unchangedSince, damagedBy } = this.#lacks.selection
+    const hasSince = (unchangedSince ?? damagedBy) !== undefined
     const between = hasSince ? this.#listColumnsSince(database) : []
     const isJoined = this.key.every((one) => between.includes(one))
     const isGone = `${this.now(this.key[0]!)} IS NULL`
@@ -168,9 +172,10 @@ export class TablePair {
     const codeOf = (field: string): string => {
       const was = this.was(field)
       const now = this.now(field)
+      const lacksFields = this.#lacks.takes('differing') ? '0' : `${filled(was, now)} IS NOT NULL`
       const code = `CASE WHEN ${isEqual(was, now)} THEN '.'
         WHEN ${isBlank(was)} THEN iif(${isBlank(now)} OR ${Number(!this.#lacks.takes('differing'))}, '.', 'd')
-        WHEN ${isBlank(now)} THEN 'b' ELSE 'd' END`
+        WHEN ${isBlank(now)} THEN 'b' WHEN ${lacksFields} THEN 'j' ELSE 'd' END`
       const isUnchanged = isJoined && between.includes(field) ? isEqual(now, this.now(field, 'z')) : isBlank(now)
       return hasSince ? `iif(${wasGone} OR NOT ${isUnchanged}, upper(${code}), ${code})` : code
     }
@@ -236,7 +241,8 @@ export class TablePair {
       if (KINDS[code[at]!] === undefined) return [{ field, kind, stays: 'edited' }]
       return [{ field, kind, stays: isDoubtful ? 'doubtful' : undefined }]
     })
-    return { found, returns: found.flatMap(({ field, stays }) => (stays === undefined ? field! : [])) }
+    const returns = found.flatMap(({ field, stays }) => (stays === undefined ? field! : []))
+    return { found, returns, merged: this.fields.filter((_, at) => code[at] === 'j') }
   }
 
   /** Counts what the present lacks, and narrows `ranges` to the rows of which something is to be put back. */
@@ -257,8 +263,9 @@ export class TablePair {
         const lack = this.#lacks.of(this.itemOf(field))
         lack[kind] += count
         if (stays === 'edited' || stays === 'doubtful') lack[stays] += count
-        if (lack.examples.length < MAX_EXAMPLES)
-          lack.examples = [...lack.examples, ...this.#listExamples(database, group, field)].slice(0, MAX_EXAMPLES)
+        const examples = this.#lacks.examplesOf(lack, stays !== undefined || returns.length === 0)
+        const room = MAX_EXAMPLES - examples.length
+        if (room > 0) examples.push(...this.#listExamples(database, group, field).slice(0, room))
       }
     }
     this.ranges = due.length === 0 ? [] : this.#listRanges(database, `c.code || c.isDoubtful IN (${due.join()})`)

@@ -59,6 +59,31 @@ describe('the recovery of rows', () => {
     assert.deepEqual(texts(states), ['milk', 'eggs', 'jam'])
   })
 
+  it('L57: fills the fields that the JSON in a column lacks, and keeps its edits', async () => {
+    using states = kept(
+      `${NOTES} UPDATE notes SET text = '{"theme":"dark","id":9007199254740993,"mail":{"weekly":true}}' WHERE id < 3`
+    )
+    states.sql(
+      `UPDATE notes SET text = '{"theme":"light","mail":{}}' WHERE id = 1; UPDATE notes SET text = '{broken' WHERE id = 2`
+    )
+    assert.deepEqual(await states.recover(['notes text']), { 'notes text': { blanked: 1, differing: 1, returned: 1 } })
+    assert.deepEqual(texts(states).slice(0, 2), [
+      '{"theme":"light","mail":{"weekly":true},"id":9007199254740993}',
+      '{broken'
+    ])
+  })
+
+  it('keeps the examples of what returns apart from those of what stays', () => {
+    using states = kept().sql(
+      "UPDATE notes SET text = 'edited' WHERE id = 1; UPDATE notes SET text = NULL WHERE id = 2"
+    )
+    const [{ examples, leftExamples }] = states.survey(['notes text']).lacks as [any]
+    assert.deepEqual(
+      [examples, leftExamples],
+      [["the row 2: 'eggs' is now NULL"], ["the row 1: 'milk' is now 'edited'"]]
+    )
+  })
+
   it('takes a column that the later state lacks for blank', async () => {
     using states = kept().sql('ALTER TABLE notes DROP text').keep()
     states.sql("ALTER TABLE notes ADD text DEFAULT ''; UPDATE notes SET text = 'edited' WHERE id = 2")
