@@ -1,7 +1,9 @@
 /** SPEC L57: `upstart recover` on real peers, for an application with SQLite and uploads. */
+
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { DatabaseSync } from 'node:sqlite'
+import { trySandbox } from '../../../../node/peer/processes/sandbox.ts'
 import { until } from '../../../harness/fleet.ts'
 import { type Host, ReleaseFleet, SERVICE } from '../../../harness/release-fleet.ts'
 import { inProcess } from '../in-process.ts'
@@ -50,8 +52,12 @@ describe('recover, for an application', function () {
   const untilServing = () =>
     until('it serves', async () => (await texts().catch(() => undefined)) !== undefined, WAIT_MS)
 
-  async function release(number: number): Promise<void> {
-    fleet.app.commit(`Release ${number}`, { 'upstart-service.yaml': SETTINGS, 'server.cjs': serverText(number) })
+  async function release(number: number, files = {}): Promise<void> {
+    fleet.app.commit(`Release ${number}`, {
+      'upstart-service.yaml': SETTINGS,
+      'server.cjs': serverText(number),
+      ...files
+    })
     await fleet.upstart(['deploy', '--sign', fleet.path('me'), '--for', '1s'], fleet.app.directory, [0, 5, 6])
     const isSettled = async () => {
       const record = (await fleet.status()).peers[0]!.objects[SERVICE]
@@ -183,5 +189,19 @@ describe('recover, for an application', function () {
   it('the next release finds the recovered data, and no stray file', async () => {
     await release(4)
     assert.deepEqual((await texts()).slice(0, 3), ['edited', 'eggs', 'tea'])
+  })
+
+  it('L57: takes back what a migration has changed, but no edit under the faulty version, and only in a sandbox', async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    const migrate = `new (require('node:sqlite').DatabaseSync)('shop.db').exec('UPDATE notes SET text = upper(text)')`
+    await release(5, { 'upstart-service.yaml': `${SETTINGS}migrate: node migrate.cjs\n`, 'migrate.cjs': migrate })
+    await sql("UPDATE notes SET text = 'coffee' WHERE id = 3")
+    const damaged = ['--from', '4', '--only', 'notes text', '--damaged-by', '5', '--yes']
+    assert.match((await recover(damaged, [1])).error.message, /cannot be repeated: this peer has no sandbox/)
+    await fleet.stop(host)
+    host = fleet.first = await fleet.startHost('first', { flags: ['--sandbox', 'bwrap'] })
+    await untilServing()
+    await recover(damaged)
+    assert.deepEqual((await texts()).slice(0, 3), ['edited', 'eggs', 'coffee'])
   })
 })

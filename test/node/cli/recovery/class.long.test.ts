@@ -118,4 +118,16 @@ describe('recover, for a class', function () {
     const [first] = readFileSync(fleet.path('earlier/entries.jsonl'), 'utf8').split('\n')
     assert.deepEqual(JSON.parse(first!), { key: 'order/a', value: { euros: 2, note: 'a' } })
   })
+
+  it('L57: takes back what a migration has changed, but no edit under the faulty version', async () => {
+    for (const name of ['a', 'b']) await call(3, 'put', `price/${name}`, 250)
+    const transform = WRAPPING.replace('{ wrapped: value }', "key.startsWith('price/') ? 2 : value")
+    const fields = "transform: './transform.ts', past: 'subtype', rehearse: 'none'"
+    await release(4, { 'cart.ts': FIRST, 'transform.ts': transform }, fields, ['--retired', '1'])
+    await call(4, 'put', 'price/b', 300)
+    const { states } = await recover([])
+    await recover(['--from', states[0].from, '--only', 'price/', '--damaged-by', '4', '--yes'])
+    const entries = await call(4, 'all')
+    assert.deepEqual([entries['price/a'], entries['price/b']], [250, 300])
+  })
 })
