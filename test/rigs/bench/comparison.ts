@@ -1,6 +1,6 @@
 /**
  * `scripts/bench comparison [--gb SIZE] [--rounds N] [--only CASE,…] [--against COMMIT]` measures what it costs that a host compares
- * its own data (SPEC L55). The baseline is upstart-peer 0.11.0, in which only the canary compares anything.
+ * its own data (SPEC L55). The baseline is upstart-peer 0.12.0.
  */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -31,7 +31,7 @@ const { values } = parseArgs({
     gb: { type: 'string', default: '1' },
     rounds: { type: 'string', default: '5' },
     only: { type: 'string', default: Object.keys(CASES).join() },
-    against: { type: 'string', default: 'a02fc1c5' }
+    against: { type: 'string', default: 'a3e1ee82' }
   }
 })
 const rows = Math.ceil(Number(values.gb) * ROWS_PER_GB)
