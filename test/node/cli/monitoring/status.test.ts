@@ -596,9 +596,10 @@ describe('status and explain', () => {
   })
 
   it('C12: a command reports its consequences, or notes that it has no effect yet', async () => {
+    // The last notes repeat the obstacles, which have tests of their own.
     const noted = async (...args: string[]): Promise<string> => {
-      const { notes } = await signed(...args)
-      return String(notes.filter((text: string) => !text.includes('clock')))
+      const { notes, obstacles = [] } = await signed(...args)
+      return String(notes.slice(0, notes.length - obstacles.length).filter((text: string) => !text.includes('clock')))
     }
     assert.match(await noted('approve', '1'), /no known peer .*approval of version 1/)
     assert.match(await noted('hasten', '1'), /already runs version 1/)
