@@ -11,7 +11,7 @@ import { dataIn } from './file-contents.ts'
 import { HeldDirectory, HeldFile, ITSELF } from './held-directory.ts'
 import { removeFile } from './removed-trees.ts'
 
-/** Whoever opens a database with such a file next to it, even to read it, makes SQLite write to both. */
+/** If a database has such a file next to it, SQLite writes to both, even when it is opened only for reading. */
 const JOURNAL = /-(wal|shm|journal)$/
 /** The file or its directory is protected, or the file system has no hard link to give. */
 const UNSHAREABLE = ['EACCES', 'EPERM', 'EXDEV', 'EMLINK', 'ENOTSUP', 'ENOSYS']

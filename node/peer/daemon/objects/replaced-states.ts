@@ -26,7 +26,7 @@ export interface StateMark {
 
 /** Marks the state that a switch is about to replace. If this fails, the switch must not commit. */
 export async function markReplaced(attemptDirectory: string, version: number, replacement: Replacement): Promise<void> {
-  // A failed attempt may have left these files. They are created anew, because root restores backups and must follow no symlink.
+  // A failed attempt may have left these files. Remove them first, because a restore runs as root and must not follow a symlink.
   for (const suffix of [...Object.values(MARKERS), REPLACEMENT]) removeFile(attemptDirectory + suffix)
   const options = { flush: true, flag: 'wx' }
   await Promise.all([

@@ -26,7 +26,7 @@ const requested = new WeakSet<Connection>()
 
 /**
  * Records the dials of a node from now on, and returns a function that dials without a record. The manager hands an existing
- * connection to whoever dials the same node, and no event tells of that.
+ * connection to any caller that dials the same node, and emits no event when it does.
  */
 const watchDials = memoize((manager: ConnectionManager): ConnectionManager['openConnection'] => {
   const open = manager.openConnection.bind(manager)

@@ -105,7 +105,7 @@ class ReturningTable {
       const failed = this.forbidden.has(id) ? undefined : checks.find(({ statement }) => statement.get(id))
       if (failed === undefined) continue
       this.forbidden.set(id, failed.reason)
-      // Otherwise each row of a chain would cost a repetition.
+      // Its descendants then fail in this pass. Otherwise the transaction would run again for each row of a chain.
       if (verdict.returns === 'row') noteGone.run(id)
     }
   }
